@@ -266,15 +266,19 @@ async fn refused_degraded_and_timed_out_commands_exit_with_5_3_and_6() -> anyhow
         expect_exit(code, &args.iter().map(String::as_str).collect::<Vec<_>>()).await
     };
     let dir = temp_dir()?;
-    let plan = dir.path().join("routing.toml");
-    std::fs::write(&plan, active_routing_config(&addr).await?)?;
-    let plan = plan.to_str().context("a path")?;
+    let config_path = dir.path().join("routing.toml");
+    std::fs::write(&config_path, active_routing_config(&addr).await?)?;
+    let config_path = config_path.to_str().context("a path")?;
     expect_cluster_exit(0, &["status", "--wait", "healthy"]).await?;
     expect_cluster_exit(0, &["status"]).await?;
     // There is no terminal to confirm on.
-    expect_cluster_exit(2, &["routing", "apply", plan]).await?;
+    expect_cluster_exit(2, &["routing", "apply", config_path]).await?;
     // Refused because a precondition fails.
-    expect_cluster_exit(5, &["routing", "apply", plan, "--expect", "7", "--yes"]).await?;
+    expect_cluster_exit(
+        5,
+        &["routing", "apply", config_path, "--expect", "7", "--yes"],
+    )
+    .await?;
     expect_cluster_exit(5, &["conversation", "show", "c1-zzz"]).await?;
     expect_cluster_exit(5, &["routing", "show", "--version", "99"]).await?;
     // The cluster responds, but one site is down.

@@ -168,13 +168,13 @@ async fn cursor_beyond_transcript_is_refused(client: &Client) -> anyhow::Result<
 
 async fn unknown_skill_is_reported_with_position(client: &Client) -> anyhow::Result<()> {
     let operator = client.operator();
-    let plan = operator
+    let active = operator
         .get_routing_config(api::GetRoutingConfigRequest { version: 0 })
         .await?;
-    let bad = plan
+    let bad = active
         .toml
         .replacen("skills = { help = 1 }", "skills = { halp = 1 }", 1);
-    assert_ne!(bad, plan.toml);
+    assert_ne!(bad, active.toml);
     let line = bad
         .lines()
         .position(|line| line.contains("halp"))
@@ -190,30 +190,30 @@ async fn unknown_skill_is_reported_with_position(client: &Client) -> anyhow::Res
 
     let request = api::ApplyRoutingConfigRequest {
         toml: bad,
-        expected_version: plan.version,
+        expected_version: active.version,
         ..Default::default()
     };
     // Validation errors are returned in a normal response with their positions, not as a refusal.
     // Nothing is changed.
     let applied = operator.apply_routing_config(request).await?;
     assert_eq!(applied.errors, checked.errors);
-    assert_eq!(applied.version, plan.version);
+    assert_eq!(applied.version, active.version);
     Ok(())
 }
 
 async fn stale_routing_config_version_is_refused(client: &Client) -> anyhow::Result<()> {
     let operator = client.operator();
-    let plan = operator
+    let active = operator
         .get_routing_config(api::GetRoutingConfigRequest { version: 0 })
         .await?;
     let request = api::ApplyRoutingConfigRequest {
-        toml: plan.toml.replace("capacity = 50", "capacity = 75"),
-        expected_version: plan.version + 7,
+        toml: active.toml.replace("capacity = 50", "capacity = 75"),
+        expected_version: active.version + 7,
         ..Default::default()
     };
     let refused = refusal(operator.apply_routing_config(request).await);
     assert_eq!(refused.reason, ErrorReason::RoutingConfigVersionStale);
     let version = refused.metadata.get("version").cloned();
-    assert_eq!(version, Some(plan.version.to_string()), "{refused:?}");
+    assert_eq!(version, Some(active.version.to_string()), "{refused:?}");
     Ok(())
 }

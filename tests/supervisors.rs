@@ -125,9 +125,9 @@ async fn realtime_stats_include_agents_on_request(tester: &TestSupervisor) -> an
 
 /// Waits for the next agent session event that matches a pattern.
 macro_rules! next_event {
-    ($desk:expr, $pattern:pat => $value:expr) => {
+    ($session:expr, $pattern:pat => $value:expr) => {
         loop {
-            if let $pattern = people::event($desk).await? {
+            if let $pattern = people::event($session).await? {
                 break $value;
             }
         }
@@ -401,8 +401,8 @@ async fn cli_explains_and_requires_confirmation(
     busy.ensure_stderr("try: antiphon agent explain ben")?;
     let command =
         format!("conversation assign {id} --to-agent ben --wait --yes --reason er weiss mehr");
-    let kept = tester.run(&command).await?;
-    assert_eq!(kept.code, Some(0), "{}", kept.stderr);
+    let output = tester.run(&command).await?;
+    assert_eq!(output.code, Some(0), "{}", output.stderr);
     let explained = tester.run(&format!("conversation explain {id}")).await?;
     let expected = "It is waiting in ben's personal queue.";
     assert!(explained.stdout.contains(expected), "{}", explained.stdout);

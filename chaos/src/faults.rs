@@ -388,8 +388,8 @@ impl<'g> FaultInjector<'g> {
                 continue;
             }
             self.exited.insert(at);
-            let said = self.cluster.log_output(at);
-            let lines = said.lines().filter(|line| !line.trim().is_empty());
+            let output = self.cluster.log_output(at);
+            let lines = output.lines().filter(|line| !line.trim().is_empty());
             let lines: Vec<&str> = lines.collect();
             let last = lines[lines.len().saturating_sub(LAST_LINES)..].join(" / ");
             let name = &self.cluster.nodes[at].name;

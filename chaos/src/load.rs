@@ -170,12 +170,12 @@ impl LoadGenerator {
             let site = home.clone();
             let ctx = self.ctx(&runtimes[at], &addresses[at], (&name, temper));
             self.signals.scripts.assign(&name, number);
-            let lane = runtimes[at].executor();
+            let executor = runtimes[at].executor();
             self.customers.push(match kind {
-                "wait" => lane.spawn("customer", customers::wait(ctx, site, signals)),
-                "leave" => lane.spawn("customer", customers::leave(ctx, site, signals)),
-                "pass" => lane.spawn("customer", customers::visit_briefly(ctx, site, signals)),
-                _ => lane.spawn("customer", customers::talk(ctx, site, signals)),
+                "wait" => executor.spawn("customer", customers::wait(ctx, site, signals)),
+                "leave" => executor.spawn("customer", customers::leave(ctx, site, signals)),
+                "pass" => executor.spawn("customer", customers::visit_briefly(ctx, site, signals)),
+                _ => executor.spawn("customer", customers::talk(ctx, site, signals)),
             });
         }
     }

@@ -115,11 +115,11 @@ fn order_changed_counts_only_relative_position_changes() {
     let reads = |after: [u64; 3]| -> Vec<Call> {
         let earlier = before
             .iter()
-            .map(|(who, place)| position_read(who, 500, *place));
+            .map(|(who, position)| position_read(who, 500, *position));
         let later = before
             .iter()
             .zip(after)
-            .map(|((who, _), place)| position_read(who, 2_000, place));
+            .map(|((who, _), position)| position_read(who, 2_000, position));
         earlier.chain(later).collect()
     };
     let changed = |calls: &[Call]| CustomerHistories::from_calls(calls).order_changed(&timeline());

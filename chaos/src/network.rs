@@ -77,7 +77,7 @@ impl TestNetwork {
 
     /// Returns where each node runs, including its site and IP address, in node index order.
     pub fn placements(&self, scenario: &Scenario) -> Vec<NodeLocation> {
-        let place = |at: usize| {
+        let location = |at: usize| {
             let namespace = self.wan.as_ref().map(|wide| &wide.nodes[at]);
             NodeLocation {
                 site: scenario.site_of(at).to_owned(),
@@ -90,7 +90,7 @@ impl TestNetwork {
                 client_deps: Some(self.observer.client_deps()),
             }
         };
-        (0..scenario.node_count()).map(place).collect()
+        (0..scenario.node_count()).map(location).collect()
     }
 
     /// Returns the network location from which to run commands that must reach all nodes. No

@@ -157,13 +157,13 @@ fn line(
     buckets: &mut [Bucket],
     share: f64,
     color: &str,
-    place: impl Fn(u64, f64) -> (f64, f64),
+    to_point: impl Fn(u64, f64) -> (f64, f64),
 ) -> String {
     let mut points = String::new();
     for (at, bucket) in (0..).zip(buckets) {
         if !bucket.latencies_ms.is_empty() {
             let ms = quantile(&mut bucket.latencies_ms, share);
-            let (x, y) = place(at * BUCKET_US + BUCKET_US / 2, ms);
+            let (x, y) = to_point(at * BUCKET_US + BUCKET_US / 2, ms);
             let _fits = write!(points, "{x:.1},{y:.1} ");
         }
     }

@@ -144,18 +144,18 @@ impl<'r> ScenarioRun<'r> {
         options: &'r Options,
         (network, machines, dir): (&'r TestNetwork, Vec<Machine>, &Path),
     ) -> anyhow::Result<Self> {
-        let plan = dir.join("routing.toml");
-        std::fs::write(&plan, routing_config(scenario))?;
+        let config_path = dir.join("routing.toml");
+        std::fs::write(&config_path, routing_config(scenario))?;
         let mut locations = network.placements(scenario);
-        for (place, machines) in locations.iter_mut().zip(&machines) {
-            place.env = machines.env();
+        for (location, machines) in locations.iter_mut().zip(&machines) {
+            location.env = machines.env();
         }
         let setup = ClusterSetup {
             locations,
             overrides: scenario.set.clone(),
             profile: Some(scenario.profile.clone()),
             one_cell: false,
-            routing_config: Some(plan),
+            routing_config: Some(config_path),
         };
         let cluster = LocalCluster::start(&options.antiphon, dir, &setup).await?;
         if scenario.nodes > 1 {
@@ -407,13 +407,13 @@ impl<'r> ScenarioRun<'r> {
             let requests = nodes
                 .iter()
                 .map(|at| async { Some((*at, self.replica(*at, &cell).await?)) });
-            let told: Vec<_> = join_all(requests).await.into_iter().flatten().collect();
-            for (at, replica) in &told {
+            let responses: Vec<_> = join_all(requests).await.into_iter().flatten().collect();
+            for (at, replica) in &responses {
                 committed.entry(*at).or_insert(replica.committed);
             }
             let wanted = committed.values().max().copied();
             let has_it = |(_, replica): &(usize, ReplicaProgress)| Some(replica.applied) >= wanted;
-            if told.len() == nodes.len() && told.iter().all(has_it) {
+            if responses.len() == nodes.len() && responses.iter().all(has_it) {
                 return Some(Instant::now());
             }
         }

@@ -75,9 +75,9 @@ impl Scripts {
             .iter()
             .filter(|turn| turn.from == side);
         let texts: Vec<&String> = turns.map(|turn| &turn.text).collect();
-        let said = &mut cursor.turns_sent[usize::from(side == Speaker::Agent)];
-        let text = texts.get(*said % texts.len().max(1));
-        *said += 1;
+        let turns_sent = &mut cursor.turns_sent[usize::from(side == Speaker::Agent)];
+        let text = texts.get(*turns_sent % texts.len().max(1));
+        *turns_sent += 1;
         text.map(|text| (*text).clone()).unwrap_or_default()
     }
 }
@@ -109,8 +109,11 @@ mod tests {
         };
         let scripts = Scripts::new(&vec![Arc::new(dialogue)]);
         scripts.assign("ann", 5);
-        let said = || scripts.next("ann", Speaker::Customer);
-        assert_eq!([said(), said(), said()], ["one", "two", "one"]);
+        let next_turn = || scripts.next("ann", Speaker::Customer);
+        assert_eq!(
+            [next_turn(), next_turn(), next_turn()],
+            ["one", "two", "one"]
+        );
         assert_eq!(scripts.next("ann.7", Speaker::Agent), "yes?");
         assert_eq!(scripts.next("bob", Speaker::Agent), "", "unknown customer");
     }

@@ -21,9 +21,9 @@ const HOUR_MS: u64 = 3_600_000;
 
 /// Returns warnings about too little rest between shifts and too many hours in a week. Reports only
 /// the first of each kind per shift.
-pub(crate) fn warnings(plan: &RoutingConfig, now_ms: u64) -> Vec<String> {
+pub(crate) fn warnings(config: &RoutingConfig, now_ms: u64) -> Vec<String> {
     let mut agents: BTreeMap<_, u32> = BTreeMap::new();
-    for name in plan
+    for name in config
         .agents
         .values()
         .filter_map(|agent| agent.shift.as_ref())
@@ -31,7 +31,7 @@ pub(crate) fn warnings(plan: &RoutingConfig, now_ms: u64) -> Vec<String> {
         *agents.entry(name).or_default() += 1;
     }
     let all_warnings = agents.into_iter().flat_map(|(name, agents)| {
-        let hours = plan
+        let hours = config
             .hours
             .get(name)
             .and_then(|hours| parse_hours(hours).ok());
@@ -52,8 +52,8 @@ pub(crate) fn shifts(
     of: &VersionedRoutingConfig,
     request: &ListShiftsRequest,
 ) -> ListShiftsResponse {
-    let roster = router::roster(&of.plan);
-    let mut listed = of.plan.agents.iter().filter(|(name, profile)| {
+    let roster = router::roster(&of.config);
+    let mut listed = of.config.agents.iter().filter(|(name, profile)| {
         let is_planned = profile.shift.is_some() || profile.pool == Pool::Reserve;
         let has_pending_request = request.site.is_empty() || profile.site.as_str() == request.site;
         is_planned && has_pending_request && name.as_str() > request.page_token.as_str()
@@ -171,8 +171,8 @@ mod tests {
     fn roster_shows_shift_changes_and_reserve_rest_time() {
         let shift = "time_zone = \"Europe/Berlin\"\nopen = [\"daily 06:00-14:00\"]";
         let text = format!("{}\n[hours.early]\n{shift}\n", codec::routing_toml::SAMPLE);
-        let mut plan = parse(&text).expect("the configuration is valid");
-        let mut agents = plan.agents.iter_mut();
+        let mut config = parse(&text).expect("the configuration is valid");
+        let mut agents = config.agents.iter_mut();
         let mut next = || agents.next().expect("exists");
         let (works, profile) = next();
         profile.shift = Some("early".parse().expect("valid name"));
@@ -180,9 +180,9 @@ mod tests {
         profile.shift = Some("early".parse().expect("valid name"));
         profile.pool = Pool::Reserve;
         let names = [works.to_string(), called.to_string()];
-        let plan = VersionedRoutingConfig {
+        let config = VersionedRoutingConfig {
             version: types::ids::RoutingConfigVersion(7),
-            plan: Arc::new(plan),
+            config: Arc::new(config),
         };
 
         // Saturday, 2026-12-19; 06:00 in Berlin is 05:00 in UTC.
@@ -193,7 +193,7 @@ mod tests {
                 page_size,
                 ..ListShiftsRequest::default()
             };
-            shifts(&plan, &request)
+            shifts(&config, &request)
         };
         let (evening, morning) = (at(20, 0), at(8, 1));
         let shown = evening.shifts;
@@ -220,13 +220,13 @@ mod tests {
             let sample = codec::routing_toml::SAMPLE;
             let shift = "time_zone = \"Europe/Berlin\"";
             let text = format!("{sample}\n[hours.early]\n{shift}\nopen = [{open}]\n");
-            let mut plan = parse(&text).expect("the configuration is valid");
-            let mut agents = plan.agents.values_mut();
+            let mut config = parse(&text).expect("the configuration is valid");
+            let mut agents = config.agents.values_mut();
             for _ in 0..2 {
                 agents.next().expect("exists").shift = Some("early".parse().expect("valid name"));
             }
             // Saturday, 2026-12-19, 00:00 UTC.
-            warnings(&plan, 20_806 * 24 * HOUR_MS)
+            warnings(&config, 20_806 * 24 * HOUR_MS)
         };
         assert_eq!(of("\"mon-fri 06:00-14:00\""), [""; 0]);
         assert_eq!(

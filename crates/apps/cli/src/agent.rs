@@ -216,7 +216,7 @@ fn format_team(agent: &api::AgentSummary) -> String {
         .collect();
     match agent.reassigned_by.as_str() {
         "" => or_dash(&parts.join(", ")),
-        staff => format!("{} (by {staff})", or_dash(&parts.join(", "))),
+        supervisor => format!("{} (by {supervisor})", or_dash(&parts.join(", "))),
     }
 }
 
@@ -238,7 +238,7 @@ fn status(agent: &api::AgentSummary) -> String {
     };
     let set_by = match agent.status_set_by.as_str() {
         "" => String::new(),
-        staff => format!(" (by {staff})"),
+        supervisor => format!(" (by {supervisor})"),
     };
     match status.reason.as_str() {
         "" => format!("{label}{set_by}"),

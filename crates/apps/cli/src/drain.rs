@@ -152,7 +152,7 @@ impl DrainProgress {
         let nodes: Vec<&api::NodeView> =
             status.nodes.iter().filter(|node| includes(node)).collect();
         let is_in_state = |name: &str| nodes.iter().any(|node| node.node == name);
-        let sites = status.stats.iter().flat_map(|floor| &floor.sites);
+        let sites = status.stats.iter().flat_map(|stats| &stats.sites);
         let down = sites.filter(|site| site.state() == api::SiteState::Down);
         let down: Vec<&str> = down.map(|site| &*site.site).collect();
         let is_off = |node: &api::NodeView| !node.reachable && down.contains(&&*node.site);

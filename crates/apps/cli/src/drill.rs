@@ -158,14 +158,14 @@ async fn run_site_drill(args: DrillSiteArgs, terminal: Terminal) -> Result<Exit,
         return Err(start_failure(&via_others, site, error).await);
     }
     eprintln!("site {site} is isolated; it reconnects after {seconds} s, or when you press Ctrl-C");
-    let lane = Executor::new("drill", tokio::runtime::Handle::current());
-    let probing = probes.start(&lane);
+    let executor = Executor::new("drill", tokio::runtime::Handle::current());
+    let probing = probes.start(&executor);
     let until = Instant::now() + args.duration;
     let cells = monitor(
         &via_others,
         (&status, &drill_nodes),
         until,
-        (signals, &lane),
+        (signals, &executor),
     )
     .await?;
     let during = DrillSnapshot::capture(&via_others, &part).await?;
@@ -246,7 +246,7 @@ async fn monitor(
     client: &Client,
     (before, drill_nodes): (&GetStatusResponse, &DrillNodes),
     until: Instant,
-    (mut signals, lane): (ShutdownSignals, &Executor),
+    (mut signals, executor): (ShutdownSignals, &Executor),
 ) -> Result<Vec<String>, CliError> {
     let mut moved = Vec::new();
     let interrupted = tokio::select! {
@@ -254,7 +254,7 @@ async fn monitor(
         () = signals.next() => true,
         () = watch_failovers(client, (before, drill_nodes), until, &mut moved) => false,
     };
-    signals.exit_on_next(lane);
+    signals.exit_on_next(executor);
     if interrupted && let Some(isolated) = drill_nodes.isolated.first() {
         eprintln!(
             "ending the drill of site {}; press Ctrl-C again to exit without a report",

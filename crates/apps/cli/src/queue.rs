@@ -117,13 +117,15 @@ pub fn pause_note(queue: &api::QueueView) -> Option<String> {
         )),
         (Some(queue_override), by_config) => {
             let since = format_ago(queue_override.age_ms);
-            let (name, staff) = (&queue.queue, &queue_override.supervisor);
+            let (name, supervisor) = (&queue.queue, &queue_override.supervisor);
             let reason = &queue_override.reason;
             let also = match by_config {
                 true => "; it is also paused in the routing configuration",
                 false => "",
             };
-            Some(format!("{staff} paused {name} {since}: {reason}{also}"))
+            Some(format!(
+                "{supervisor} paused {name} {since}: {reason}{also}"
+            ))
         }
     }
 }

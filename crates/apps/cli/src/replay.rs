@@ -134,14 +134,14 @@ async fn set_up(
 ) -> anyhow::Result<ReplayContext> {
     let clients = ReplayClients::connect(&args.conn.nodes.addr).await?;
     let request = api::GetRoutingConfigRequest { version: 0 };
-    let plan = clients
+    let active = clients
         .reader
         .operator()
         .get_routing_config(request)
         .await?;
-    let accounts = ChannelAccounts::from_routing_config(&plan.toml)?;
+    let accounts = ChannelAccounts::from_routing_config(&active.toml)?;
     let all = clients.reader.supervisor().agents("").await?;
-    let queues = QueueRequirements::from_routing_config(&plan.toml)?;
+    let queues = QueueRequirements::from_routing_config(&active.toml)?;
     let agents = queues.select_agents(all.agents, args.agents);
     if agents.is_empty() {
         anyhow::bail!("the routing configuration has no agents; add one to replay dialogues");

@@ -152,8 +152,8 @@ impl Diagnostics {
             "status.json",
             &json::to_value("GetStatusResponse", &self.status)?,
         );
-        if let Some(plan) = &self.routing_config {
-            bundle.add("routing.toml", plan.toml.clone().into_bytes());
+        if let Some(config) = &self.routing_config {
+            bundle.add("routing.toml", config.toml.clone().into_bytes());
         }
         if let Some(history) = &self.history {
             let history = json::to_value("ListRoutingConfigsResponse", history)?;
@@ -182,7 +182,7 @@ impl Diagnostics {
             "answeredBy": self.status.answered_by,
             "wallMs": self.status.wall_ms,
             "createdBy": current_user(),
-            "routingConfigVersion": self.routing_config.as_ref().map(|plan| plan.version),
+            "routingConfigVersion": self.routing_config.as_ref().map(|config| config.version),
             "nodes": nodes,
             "missing": self.missing(),
             "contents": CONTENTS_DESCRIPTION,

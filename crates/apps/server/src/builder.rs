@@ -72,7 +72,7 @@ struct ControlPlane {
     directory: Directory,
     group: GroupHandle<ControlMachine>,
     state: ControlStateWatch,
-    plan: RoutingConfigWatch,
+    routing_config: RoutingConfigWatch,
     bootstrap: Option<BootstrapSpec>,
     profile: Profile,
 }
@@ -118,7 +118,7 @@ async fn start_control(
         host: &host,
     };
     group_markers::prepare_group(start_context, group, ("the control group", false)).await?;
-    let (machine, state, plan) = control_machine();
+    let (machine, state, routing_config) = control_machine();
     let spec = GroupSpec {
         group,
         name: CONTROL_NAME.into(),
@@ -149,7 +149,7 @@ async fn start_control(
         directory,
         group,
         state,
-        plan,
+        routing_config,
         bootstrap,
         profile,
     })
@@ -293,7 +293,7 @@ fn spool(
     (forwarder, cells, calendar): (&Forwarder, &CellHost, &CalendarClock),
     stop: &CancellationToken,
 ) -> Spool {
-    let parts = SpoolDeps {
+    let deps = SpoolDeps {
         node: storage.identity.node_id,
         site: storage.identity.site.clone(),
         store: storage.spool_store.clone(),
@@ -304,7 +304,7 @@ fn spool(
         calendar: calendar.clone(),
         warn_throttle: platform::Throttle::default(),
     };
-    Spool::start(parts, env, stop.clone())
+    Spool::start(deps, env, stop.clone())
 }
 
 fn node_admin(
@@ -347,7 +347,7 @@ fn build_cells(
         forwarder: forwarder.clone(),
         connected_edges: connected_edges.clone(),
         control: control.state.clone(),
-        plan: control.plan.clone(),
+        routing_config: control.routing_config.clone(),
         interrupted_after_ms: forward::millis(control.profile.election_max()),
         options: storage.group_options.clone(),
         hook: deps.hook.clone(),
@@ -412,7 +412,7 @@ async fn serve_clients(
     (storage, control, services): (&NodeStorage, &ControlPlane, &NodeServices),
 ) -> Result<ClientServices, NodeError> {
     let (cells, forwarder) = (services.cells.clone(), services.forwarder.clone());
-    let known = (control.state.clone(), control.plan.clone());
+    let known = (control.state.clone(), control.routing_config.clone());
     let quorum_probe = control.quorum_probe(&cells);
     let local_site = (
         storage.identity.site.clone(),

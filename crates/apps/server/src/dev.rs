@@ -143,7 +143,7 @@ impl DevCluster {
     pub async fn all_cells_running(&self) {
         self.ready().await;
         for node in &self.nodes {
-            let all_run = |parts: &ControlState| parts.cells.values().all(|cell| cell.running);
+            let all_run = |state: &ControlState| state.cells.values().all(|cell| cell.running);
             // A node failure is reported by `failure`.
             drop(node.control().wait_for(all_run).await);
         }
@@ -228,24 +228,24 @@ async fn start(
     process: ProcessHandles,
     archive: ArchiveOptions,
 ) -> Result<Node, NodeError> {
-    let place = env.edge.span().clone();
+    let span = env.edge.span().clone();
     let layered = LayeredConfig::from_program(config);
     let running = run_with_archive_options(layered, env, process, archive);
-    running.instrument(place).await
+    running.instrument(span).await
 }
 
 fn node_env(env: &Env, options: &DevOptions, links: &WanLinks, config: &Config) -> Env {
-    let place = LogContext {
+    let context = LogContext {
         site: config.site.name.clone(),
         node: config.node_name(),
     };
-    let mut node = env.clone().with_span(&place.span());
+    let mut node = env.clone().with_span(&context.span());
     node.random = env.random.fork();
     if options.data.is_none() {
         node.disk = Arc::new(MemoryDisk::default());
         node.indexes = Arc::new(MemoryIndexes);
     }
-    node.network = links.wrap(env, &place.site);
+    node.network = links.wrap(env, &context.site);
     node
 }
 

@@ -47,16 +47,16 @@ impl RunningNode {
         self.health.set_ready(false).await;
         self.api.stop_accepting();
         let transfer = until.min(Instant::now() + LEADER_TRANSFER_TIMEOUT);
-        let parts = self.cluster.control();
+        let state = self.cluster.control();
         tokio::join!(
             transfer_leadership_and_wait(
                 &self.forwarder,
                 &self.control,
                 (CONTROL_NAME, None),
-                &parts,
+                &state,
                 transfer
             ),
-            self.transfer_cell_leaderships(&parts, transfer),
+            self.transfer_cell_leaderships(&state, transfer),
         );
         self.streams.drain(STREAM_CLOSE_SPREAD).await;
         self.api.drain(until).await;
@@ -68,15 +68,15 @@ impl RunningNode {
         tracing::info!(at_node = self.identity.node_name, "the node has shut down");
     }
 
-    async fn transfer_cell_leaderships(&self, parts: &ControlState, until: Instant) {
+    async fn transfer_cell_leaderships(&self, state: &ControlState, until: Instant) {
         let cells = self.cells.all();
         let transfer = cells.iter().map(|cell| {
-            let home = parts.cells.get(&cell.id).map(|cell| &cell.home);
+            let home = state.cells.get(&cell.id).map(|cell| &cell.home);
             transfer_leadership_and_wait(
                 &self.forwarder,
                 &cell.group,
                 (&cell.name, home),
-                parts,
+                state,
                 until,
             )
         });
@@ -110,10 +110,10 @@ pub(crate) async fn watch_operator_drains(
 
 async fn drain_loop(node: &RunningNode, mut control: ControlStateWatch) {
     let local_id = NodeId(node.identity.node_id);
-    let within_ms = |parts: &ControlState| parts.drain_period_ms(local_id);
+    let within_ms = |state: &ControlState| state.drain_period_ms(local_id);
     loop {
-        let drained = control.wait_for(|parts| within_ms(parts).is_some()).await;
-        let Ok(Some(spread_ms)) = drained.map(|parts| within_ms(&parts)) else {
+        let drained = control.wait_for(|state| within_ms(state).is_some()).await;
+        let Ok(Some(spread_ms)) = drained.map(|state| within_ms(&state)) else {
             return;
         };
         let move_clients = async {
@@ -133,7 +133,7 @@ async fn drain_loop(node: &RunningNode, mut control: ControlStateWatch) {
             }
         };
         // Wait until the node is resumed or the drain's spread period changes.
-        let changed = control.wait_for(|parts| within_ms(parts) != Some(spread_ms));
+        let changed = control.wait_for(|state| within_ms(state) != Some(spread_ms));
         tokio::select! {
             biased;
             changed = changed => if changed.is_err() { return },
@@ -149,7 +149,7 @@ async fn transfer_leadership_and_wait<M: StateMachine>(
     forwarder: &Forwarder,
     group: &GroupHandle<M>,
     (name, home): (&str, Option<&SiteId>),
-    parts: &ControlState,
+    state: &ControlState,
     until: Instant,
 ) {
     let mut leadership = group.leadership();
@@ -158,7 +158,7 @@ async fn transfer_leadership_and_wait<M: StateMachine>(
     }
     let transfer = match timeout_at(
         until,
-        transfer_to_successor((forwarder, name), group, parts, home),
+        transfer_to_successor((forwarder, name), group, state, home),
     )
     .await
     {

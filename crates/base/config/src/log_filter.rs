@@ -20,15 +20,17 @@ pub fn directives(text: &str) -> Result<Vec<&str>, String> {
             "the filter is {bytes} bytes long; the limit is {FILTER_BYTES_MAX}"
         ));
     }
-    let parts: Vec<&str> = text.split(',').map(str::trim).collect();
-    if parts.len() > DIRECTIVES_MAX {
-        let count = parts.len();
+    let directives: Vec<&str> = text.split(',').map(str::trim).collect();
+    if directives.len() > DIRECTIVES_MAX {
+        let count = directives.len();
         return Err(format!(
             "the filter has {count} directives; the limit is {DIRECTIVES_MAX}"
         ));
     }
-    parts.iter().try_for_each(|part| check_directive(part))?;
-    Ok(parts)
+    directives
+        .iter()
+        .try_for_each(|part| check_directive(part))?;
+    Ok(directives)
 }
 
 /// Validates one directive. A bare word must be a level. Otherwise `EnvFilter` would treat it as a

@@ -69,11 +69,11 @@ impl Executor {
         T: Send + 'static,
         F: Future<Output = T> + Send + 'static,
     {
-        let lane = self.name;
+        let executor = self.name;
         let guarded = AssertUnwindSafe(future).catch_unwind().map(move |ended| {
             // Discard the panic message, because it may contain customer data.
             ended.map_err(|_payload| {
-                tracing::error!(lane, task = name, "a task panicked");
+                tracing::error!(lane = executor, task = name, "a task panicked");
                 TaskError::Panicked
             })
         });
@@ -157,18 +157,18 @@ impl<T> Drop for AbortOnDrop<T> {
 mod tests {
     use super::*;
 
-    fn lane() -> Executor {
+    fn test_executor() -> Executor {
         Executor::new("test", Handle::current())
     }
 
     #[tokio::test]
     async fn task_returns_its_result() {
-        assert_eq!(lane().spawn("sum", async { 1 + 1 }).await, Ok(2));
+        assert_eq!(test_executor().spawn("sum", async { 1 + 1 }).await, Ok(2));
     }
 
     #[tokio::test]
     async fn panic_is_reported_without_its_message() {
-        let task = lane().spawn("broken", async { panic!("out of {}", "order") });
+        let task = test_executor().spawn("broken", async { panic!("out of {}", "order") });
         let ended: Result<(), TaskError> = task.await;
         assert_eq!(ended, Err(TaskError::Panicked));
         assert_eq!(ended.unwrap_err().to_string(), "the task panicked");
@@ -177,7 +177,7 @@ mod tests {
     #[tokio::test]
     async fn a_dropped_guard_aborts_its_task() {
         let (alive, ended) = tokio::sync::oneshot::channel::<()>();
-        let task = lane().spawn("waiting", async move {
+        let task = test_executor().spawn("waiting", async move {
             let _alive = alive;
             std::future::pending::<()>().await;
         });

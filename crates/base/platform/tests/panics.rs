@@ -29,13 +29,13 @@ fn panic_log_has_the_location_but_not_the_message() {
         .with_writer(move || out.clone())
         .finish();
     platform::panics::install_hook();
-    let said = "what a customer wrote";
+    let customer_text = "what a customer wrote";
     let line = line!() + 2;
     let caught = tracing::subscriber::with_default(subscriber, || {
-        catch_unwind(|| panic!("a defect at {said}"))
+        catch_unwind(|| panic!("a defect at {customer_text}"))
     });
     assert!(caught.is_err());
     let text = String::from_utf8(memory.0.lock().unwrap().clone()).unwrap();
     assert!(text.contains(&format!("panics.rs:{line}:")), "{text}");
-    assert!(!text.contains(said), "{text}");
+    assert!(!text.contains(customer_text), "{text}");
 }

@@ -276,8 +276,8 @@ async fn proposal_without_quorum_keeps_its_permit_and_has_unknown_outcome() {
         }
     }
     let group = cluster.nodes[&leader].group.clone();
-    let lane = platform::Executor::new("caller", tokio::runtime::Handle::current());
-    let first = lane.spawn("first", {
+    let executor = platform::Executor::new("caller", tokio::runtime::Handle::current());
+    let first = executor.spawn("first", {
         let group = group.clone();
         async move { group.propose(term, Bytes::from_static(b"two")).await }
     });

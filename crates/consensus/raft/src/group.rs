@@ -212,11 +212,11 @@ async fn start(
 
 /// Verifies that a snapshot covers the purged part of the log. Without one, openraft would start
 /// from an empty state machine.
-async fn check_purged(place: &ReplicaContext) -> Result<(), String> {
-    let Some(purged) = place.log.purged() else {
+async fn check_purged(context: &ReplicaContext) -> Result<(), String> {
+    let Some(purged) = context.log.purged() else {
         return Ok(());
     };
-    let current = place.store.current(place.group).await;
+    let current = context.store.current(context.group).await;
     let current = current.map_err(|error| error.to_string())?;
     let header = current.as_ref().map(snapshot_header).transpose();
     let header = header.map_err(|error| error.to_string())?;
@@ -478,9 +478,9 @@ impl Group<AnyReply> for RunningGroup {
         if self.maintenance.is_blocked_by_full_disk() {
             return Err(ProposeError::DiskFull);
         }
-        let place = Arc::clone(&self.proposals).try_acquire_owned();
-        let place = place.map_err(|_| ProposeError::Busy)?;
-        let (responder, receiver) = ProposalResponder::new(place);
+        let permit = Arc::clone(&self.proposals).try_acquire_owned();
+        let permit = permit.map_err(|_| ProposeError::Busy)?;
+        let (responder, receiver) = ProposalResponder::new(permit);
         let leader = LeaderId {
             term,
             node_id: self.node,

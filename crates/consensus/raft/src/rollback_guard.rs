@@ -170,19 +170,19 @@ impl RollbackGuard {
     pub(crate) fn admit(
         &self,
         peer: u64,
-        theirs: &pb::Attestation,
+        remote: &pb::Attestation,
     ) -> Result<AdmittedPeer, &'static str> {
         let (mut peers, now) = (self.shared.peers.lock(), Instant::now());
         if peers.len() >= PEERS_MAX && !peers.contains_key(&peer) {
             return Err("too many peers");
         }
         let record = peers.entry(peer).or_default();
-        self.check_self(theirs, &mut record.refusals_received, now)?;
-        if theirs.is_rolled_back {
+        self.check_self(remote, &mut record.refusals_received, now)?;
+        if remote.is_rolled_back {
             record.is_rolled_back = true;
             return Err("the peer's data was rolled back");
         }
-        match record.admit(&theirs.history, now) {
+        match record.admit(&remote.history, now) {
             Ok(nonce) => Ok(AdmittedPeer {
                 guard: self.clone(),
                 peer,
@@ -198,16 +198,16 @@ impl RollbackGuard {
     /// Compares this node's history with a peer's watermark for it.
     fn check_self(
         &self,
-        theirs: &pb::Attestation,
+        remote: &pb::Attestation,
         refusals: &mut Refusals,
         now: Instant,
     ) -> Result<(), &'static str> {
         let history = &self.shared.history;
-        if let Some(known) = &theirs.watermark {
+        if let Some(known) = &remote.watermark {
             let is_current = history.last().is_some_and(|own| own.nonce == known.nonce);
             // A copy is not treated as a rollback while the original runs, because rebuilding the
             // copy would remove the original from the cluster.
-            if !is_current && theirs.watermark_is_running {
+            if !is_current && remote.watermark_is_running {
                 if refusals.record(now) >= REFUSALS_TO_STOP {
                     self.set_own_conflict(IdentityConflict::DuplicateProcess);
                 }

@@ -262,10 +262,10 @@ impl ApplyContext<'_> {
         if conversations.is_empty() {
             return false;
         }
-        let plan = self.state.meta.config_version;
+        let version = self.state.meta.config_version;
         self.evolve(vec![Event::RoutingClassesUpdated {
             conversations,
-            config: plan,
+            config: version,
         }]);
         !self.state.with_stale_routing_class(1).is_empty()
     }
@@ -277,11 +277,11 @@ impl ApplyContext<'_> {
         let mut budget = RECLASS_MAX;
         while self.state.routing_configs.len() > ROUTING_CONFIGS_MAX {
             let before = self.state.routing_configs.len();
-            if let Some((plan, conversations)) = self.state.to_repin(budget) {
+            if let Some((version, conversations)) = self.state.to_repin(budget) {
                 budget -= conversations.len();
                 self.evolve(vec![Event::Repinned {
                     conversations,
-                    config: plan,
+                    config: version,
                 }]);
             }
             self.state.drop_unused_configs();

@@ -25,11 +25,12 @@ impl State {
     /// Returns true if a customer's new conversations start in this cell, or if the cell has not
     /// yet been told which customer hash buckets it owns.
     pub fn is_home_cell_of(&self, account: &AccountId, customer: &CustomerKey) -> bool {
-        let (Some(held), Some(plan)) = (self.meta.buckets.as_deref(), self.routing_config()) else {
+        let (Some(held), Some(config)) = (self.meta.buckets.as_deref(), self.routing_config())
+        else {
             return true;
         };
-        let bucket = Bucket::for_customer(&plan.tenant, account, customer);
-        let known = plan.channel_accounts.get(account);
+        let bucket = Bucket::for_customer(&config.tenant, account, customer);
+        let known = config.channel_accounts.get(account);
         known.is_none_or(|known| held.owns(&known.site, bucket))
     }
 
@@ -79,10 +80,10 @@ impl State {
         region: &SiteId,
         predicate: impl Fn(&CustomerRecord) -> bool,
     ) -> Vec<(AccountId, CustomerKey)> {
-        let plan = self.routing_config();
+        let config = self.routing_config();
         let records = self.customers.shard_values(shard);
         let matching = records.filter_map(|record| {
-            let site = &plan?.channel_accounts.get(&record.account)?.site;
+            let site = &config?.channel_accounts.get(&record.account)?.site;
             let selected = predicate(record) && !mutant!(RegionWithoutItsBusy);
             (selected && site == region).then(|| (record.account.clone(), record.customer.clone()))
         });

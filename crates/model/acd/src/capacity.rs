@@ -252,10 +252,10 @@ impl State {
         version: RoutingConfigVersion,
         account: &AccountId,
     ) -> &Residency {
-        let plan = self.routing_config_at(version);
-        let found = plan.and_then(|plan| plan.channel_accounts.get(account));
-        let kept = || self.meta.retained_residency.get(&version)?.get(account);
-        let bound = found.map(|found| &found.residency).or_else(kept);
+        let config = self.routing_config_at(version);
+        let found = config.and_then(|config| config.channel_accounts.get(account));
+        let retained = || self.meta.retained_residency.get(&version)?.get(account);
+        let bound = found.map(|found| &found.residency).or_else(retained);
         bound.unwrap_or(Residency::ANYWHERE)
     }
 
@@ -305,19 +305,19 @@ fn check_own_capacity(
     load: &Load,
     channel: &ChannelId,
 ) -> Result<u32, Exclusion> {
-    let plan = state.channel(channel);
+    let channel_config = state.channel(channel);
     let count = load.count_for_channel(channel);
-    let count_max = count_max(plan, &agent.profile, channel);
-    let fits =
-        load.used.saturating_add(plan.cost) <= agent.profile.capacity || mutant!(CapacityIgnored);
-    let alone = !plan.exclusive || load.count == 0;
+    let count_max = count_max(channel_config, &agent.profile, channel);
+    let fits = load.used.saturating_add(channel_config.cost) <= agent.profile.capacity
+        || mutant!(CapacityIgnored);
+    let alone = !channel_config.exclusive || load.count == 0;
     let excluded = state
         .routing_config()
         .is_some_and(|config| holds_exclusive(config, load));
     if !fits || !alone || excluded || count_max.is_some_and(|limit| count >= limit) {
         return Err(Exclusion::AtCapacity);
     }
-    Ok(plan.cost)
+    Ok(channel_config.cost)
 }
 
 /// Returns how many more conversations on `channel` an agent can take now, up to
@@ -346,15 +346,16 @@ pub(crate) fn own_spare_capacity(
     let Ok(cost) = cost else {
         return 0;
     };
-    let plan = state.channel(channel);
-    if plan.exclusive {
+    let channel_config = state.channel(channel);
+    if channel_config.exclusive {
         return 1;
     }
     let left = agent.profile.capacity.saturating_sub(load.used);
     let by_units = left.checked_div(cost).unwrap_or(SPARE_CAPACITY_MAX);
-    let by_count = count_max(plan, &agent.profile, channel).map_or(SPARE_CAPACITY_MAX, |limit| {
-        limit.saturating_sub(load.count_for_channel(channel))
-    });
+    let by_count = count_max(channel_config, &agent.profile, channel)
+        .map_or(SPARE_CAPACITY_MAX, |limit| {
+            limit.saturating_sub(load.count_for_channel(channel))
+        });
     match mutant!(CapacityIgnored) {
         true => by_count.min(SPARE_CAPACITY_MAX),
         false => by_units.min(by_count).min(SPARE_CAPACITY_MAX),

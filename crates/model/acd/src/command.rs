@@ -175,19 +175,21 @@ impl Command {
     /// commands, including responses to offers.
     pub fn conversation(&self) -> Option<ConversationId> {
         match self {
-            Self::Send(act) => Some(act.conversation),
-            Self::Classify(act) => Some(act.conversation),
-            Self::CustomerPresence(act) => Some(act.conversation),
-            Self::Close(act) => Some(act.conversation),
-            Self::Rate(act) => Some(act.conversation),
-            Self::HandOff(act) => Some(act.conversation),
-            Self::Note(act) => Some(act.conversation),
-            Self::Hold(act) | Self::Resume(act) | Self::FinishWrapUp(act) => Some(act.conversation),
-            Self::Transfer(act) => Some(act.conversation),
-            Self::Unquarantine(act) => Some(act.conversation),
-            Self::Requeue(act) => Some(act.conversation),
-            Self::Assign(act) => Some(act.conversation),
-            Self::RequestRemoteAgent(act) => Some(act.conversation),
+            Self::Send(action) => Some(action.conversation),
+            Self::Classify(action) => Some(action.conversation),
+            Self::CustomerPresence(action) => Some(action.conversation),
+            Self::Close(action) => Some(action.conversation),
+            Self::Rate(action) => Some(action.conversation),
+            Self::HandOff(action) => Some(action.conversation),
+            Self::Note(action) => Some(action.conversation),
+            Self::Hold(action) | Self::Resume(action) | Self::FinishWrapUp(action) => {
+                Some(action.conversation)
+            }
+            Self::Transfer(action) => Some(action.conversation),
+            Self::Unquarantine(action) => Some(action.conversation),
+            Self::Requeue(action) => Some(action.conversation),
+            Self::Assign(action) => Some(action.conversation),
+            Self::RequestRemoteAgent(action) => Some(action.conversation),
             Self::LeaderStarted(_)
             | Self::Tick(_)
             | Self::MatchMore

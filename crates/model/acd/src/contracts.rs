@@ -176,7 +176,7 @@ impl State {
         let sites = self
             .routing_config()
             .into_iter()
-            .flat_map(|plan| plan.sites.keys());
+            .flat_map(|config| config.sites.keys());
         let sites = sites.chain(self.indexes.classes.full_contracts());
         let sites: BTreeSet<SiteId> = sites.cloned().collect();
         for site in &sites {

@@ -53,11 +53,11 @@ impl State {
             free.find(|agent| !skipped_agents.contains(agent))
         };
         let found = self.routing_config();
-        let found = found.and_then(|plan| Some((plan, plan.queues.get(queue)?)));
-        let Some((plan, rules)) = found else {
+        let found = found.and_then(|config| Some((config, config.queues.get(queue)?)));
+        let Some((config, rules)) = found else {
             return first();
         };
-        let best = match plan.cost_index(queue) {
+        let best = match config.cost_index(queue) {
             Some(cost_index) => {
                 let cheapest = classes.cheapest_for(class, (queue, cost_index), skipped_agents);
                 cheapest.map(|(_, agent)| agent)
@@ -75,14 +75,14 @@ impl State {
     /// same.
     pub(crate) fn least_cost_ms(&self, kind: KindOfWork<'_>) -> Option<u64> {
         let (queue, ..) = kind;
-        let plan = self.routing_config()?;
-        let cost_index = plan.cost_index(queue)?;
+        let config = self.routing_config()?;
+        let cost_index = config.cost_index(queue)?;
         if let Some((_, class)) = self.existing_class(kind) {
             let classes = &self.indexes.classes;
             let cheapest = classes.cheapest_for(class, (queue, cost_index), &[]);
             return cheapest.map(|(cost_ms, _)| cost_ms);
         }
-        let rules = plan.queues.get(queue)?;
+        let rules = config.queues.get(queue)?;
         let idle = self.spare_capacities(kind).filter(|(_, room)| *room > 0);
         idle.map(|(agent, _)| rules.cost_ms(&agent.profile)).min()
     }
@@ -94,7 +94,7 @@ impl State {
         if agent.session.is_some() && index.costs_generation != state {
             index.costs = self
                 .routing_config()
-                .and_then(|plan| plan.agent_costs(&agent.profile));
+                .and_then(|config| config.agent_costs(&agent.profile));
             index.costs_generation = state;
         }
     }

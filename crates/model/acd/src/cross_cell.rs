@@ -272,7 +272,7 @@ impl RemoteAgentCriteria {
     /// Returns the highest penalty for using an agent (routing cost) that this request accepts.
     pub(crate) fn cost_budget(&self) -> CostBudget {
         match self.queue_priority {
-            Some(place) => CostBudget::QueuedWait(place.waited_ms),
+            Some(position) => CostBudget::QueuedWait(position.waited_ms),
             None => CostBudget::ExpectedWait(self.max_cost_ms),
         }
     }
@@ -365,7 +365,7 @@ impl QueuedRemoteRequest {
 
     /// Returns true if a repeated request has the same criteria as this queued one.
     pub(crate) fn matches_criteria(&self, criteria: &RemoteAgentCriteria) -> bool {
-        let priority = criteria.queue_priority.map(|place| place.priority);
+        let priority = criteria.queue_priority.map(|position| position.priority);
         (self.conversation, &self.queue, self.overflow_steps)
             == (
                 criteria.conversation,

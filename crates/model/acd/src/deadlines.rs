@@ -307,10 +307,10 @@ fn add_abandon_timeout(state: &State, conversation: &Conversation, first: &mut E
     if !waits {
         return;
     }
-    let plan = state
+    let config = state
         .routing_config_at(conversation.pinned)
-        .and_then(|plan| plan.channels.get(&conversation.channel));
-    let channel = plan.unwrap_or_else(|| state.channel(&conversation.channel));
+        .and_then(|config| config.channels.get(&conversation.channel));
+    let channel = config.unwrap_or_else(|| state.channel(&conversation.channel));
     let (gone_at, period_ms) = match conversation.disconnect {
         Some(gone) if gone.our_fault => (gone.at, channel.abandon_timeout_outage_ms),
         Some(gone) => (gone.at, channel.abandon_timeout_ms),

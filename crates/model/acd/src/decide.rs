@@ -64,7 +64,7 @@ pub(crate) fn decide(
         Command::Tick(_) | Command::MatchMore => Ok(CommandResult::Nothing),
         Command::RaiseVersion(version) => Ok(leader::raise_version(batch, *version)),
         Command::AssignBuckets(buckets) => Ok(leader::hold_buckets(batch, buckets)),
-        Command::ActivateRoutingConfig(plan) => Ok(routing_config::adopt(batch, plan)),
+        Command::ActivateRoutingConfig(config) => Ok(routing_config::adopt(batch, config)),
         Command::Open(open) => intake::open(batch, open),
         Command::Classify(sort) => classify::classify(batch, sort),
         Command::Send(send) => send::send(batch, send),

@@ -316,7 +316,7 @@ impl State {
         let channels = self
             .routing_config()
             .into_iter()
-            .flat_map(|plan| plan.channels.keys());
+            .flat_map(|config| config.channels.keys());
         let channels =
             channels.map(|channel| (channel, self.channel_exclusion(agent, &load, channel)));
         Some(IdleExplanation {

@@ -291,9 +291,9 @@ impl ConversationEntries {
 }
 
 fn is_parked(state: &State, conversation: &Conversation) -> bool {
-    let plan = state.routing_config_at(conversation.class_config_version);
-    let by_config = plan
-        .and_then(|plan| plan.queues.get(&conversation.queue))
+    let config = state.routing_config_at(conversation.class_config_version);
+    let by_config = config
+        .and_then(|config| config.queues.get(&conversation.queue))
         .is_some_and(|queue| queue.paused);
     let record = state.queues.get(&conversation.queue);
     by_config

@@ -19,11 +19,11 @@ impl State {
         if let Some(entry) = self.customers.get(&at) {
             conversation.customer = entry.customer.clone();
         }
-        if let Some(plan) = self
+        if let Some(config) = self
             .routing_config_at(conversation.pinned)
             .or_else(|| self.routing_config())
         {
-            intern_from_config(conversation, plan);
+            intern_from_config(conversation, config);
         }
         let agent = |text: &Arc<str>| {
             let name = AgentId::from_shared(text.clone());
@@ -34,30 +34,30 @@ impl State {
     }
 }
 
-fn intern_from_config(conversation: &mut Conversation, plan: &RoutingConfig) {
-    if conversation.tenant == plan.tenant {
-        conversation.tenant = plan.tenant.clone();
+fn intern_from_config(conversation: &mut Conversation, config: &RoutingConfig) {
+    if conversation.tenant == config.tenant {
+        conversation.tenant = config.tenant.clone();
     }
-    if let Some((interned, _)) = plan.channel_accounts.get_key_value(&conversation.account) {
+    if let Some((interned, _)) = config.channel_accounts.get_key_value(&conversation.account) {
         conversation.account = interned.clone();
     }
-    if let Some((interned, _)) = plan.channels.get_key_value(&conversation.channel) {
+    if let Some((interned, _)) = config.channels.get_key_value(&conversation.channel) {
         conversation.channel = interned.clone();
     }
-    if let Some((interned, _)) = plan.sites.get_key_value(&conversation.site) {
+    if let Some((interned, _)) = config.sites.get_key_value(&conversation.site) {
         conversation.site = interned.clone();
     }
     if let Some(tag) = &mut conversation.language
-        && let Some((interned, _)) = plan.languages.get_key_value(tag)
+        && let Some((interned, _)) = config.languages.get_key_value(tag)
     {
         *tag = interned.clone();
     }
     for attribute in conversation.attributes.iter_mut() {
-        if let Some((interned, _)) = plan.attributes.get_key_value(&attribute.name) {
+        if let Some((interned, _)) = config.attributes.get_key_value(&attribute.name) {
             attribute.name = interned.clone();
         }
     }
-    let Some((interned, queue)) = plan.queues.get_key_value(&conversation.queue) else {
+    let Some((interned, queue)) = config.queues.get_key_value(&conversation.queue) else {
         return;
     };
     conversation.queue = interned.clone();

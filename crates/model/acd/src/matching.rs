@@ -304,7 +304,7 @@ impl State {
             .get(&chosen)
             .map(|method| method.load.clone())
             .unwrap_or_default();
-        let plan = self.channel(&conversation.channel);
+        let config = self.channel(&conversation.channel);
         let alternatives = self.alternatives(conversation, method);
         // A corrupt index of available agents must not overbook an agent. The panic quarantines the
         // conversation instead.
@@ -312,7 +312,7 @@ impl State {
             method.is_by_name() || can_take(self, agent, &load, &conversation.channel).is_ok(),
             "agent {chosen} is indexed as available but cannot take the conversation"
         );
-        let units = plan.cost * u32::from(!mutant!(OfferWithoutUnits));
+        let units = config.cost * u32::from(!mutant!(OfferWithoutUnits));
         let session = agent.session?;
         Some(Match {
             simultaneous: self.simultaneous_targets(conversation, (&chosen, method), units),

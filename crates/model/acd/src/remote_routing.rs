@@ -177,8 +177,8 @@ impl State {
     /// Returns true if idle capacity for a queue can be reported reliably: the queue is in the
     /// routing configuration and no matching is in progress.
     fn can_report_idle_capacity(&self, queue: &QueueId) -> bool {
-        let plan = self.routing_config().filter(|_| !self.meta.more_due);
-        plan.is_some_and(|plan| plan.queues.contains_key(queue))
+        let config = self.routing_config().filter(|_| !self.meta.more_due);
+        config.is_some_and(|config| config.queues.contains_key(queue))
     }
 
     /// Returns each eligible agent's spare capacity for a kind of work by scanning all agents. Used
@@ -190,7 +190,7 @@ impl State {
         let (queue, channel, overflow_steps, residency) = kind;
         let rules = self
             .routing_config()
-            .and_then(|plan| plan.queues.get(queue));
+            .and_then(|config| config.queues.get(queue));
         let work = (queue, overflow_steps, residency);
         let rules = rules.filter(|_| self.has_agent_on_duty(work, DutyLevel::Ready, &[]));
         rules.into_iter().flat_map(move |rules| {

@@ -39,8 +39,8 @@ impl OverflowLevel {
 impl Conversation {
     /// Makes the conversation take its agent requirements from another routing configuration
     /// version, at the given overflow level.
-    pub(crate) fn set_class_config(&mut self, plan: RoutingConfigVersion, level: OverflowLevel) {
-        self.class_config_version = plan;
+    pub(crate) fn set_class_config(&mut self, version: RoutingConfigVersion, level: OverflowLevel) {
+        self.class_config_version = version;
         self.set_overflow_level(level);
     }
 
@@ -69,7 +69,7 @@ impl State {
     /// steps may be numbered differently.
     pub(crate) fn overflow_level_under(
         &self,
-        plan: RoutingConfigVersion,
+        config_version: RoutingConfigVersion,
         conversation: &Conversation,
     ) -> OverflowLevel {
         let rules_at = |version| {
@@ -77,7 +77,8 @@ impl State {
                 .queues
                 .get(&conversation.queue)
         };
-        let rules = rules_at(plan).filter(|_| plan != conversation.class_config_version);
+        let rules = rules_at(config_version)
+            .filter(|_| config_version != conversation.class_config_version);
         let Some(rules) = rules else {
             // A queue that was removed from the configuration keeps its last rules.
             return OverflowLevel {

@@ -182,13 +182,13 @@ impl RoutingClasses {
     /// Returns the cached class for a kind of work under a routing configuration version.
     pub(crate) fn find(
         &self,
-        plan: RoutingConfigVersion,
+        version: RoutingConfigVersion,
         (queue, channel, overflow_steps, residency): KindOfWork<'_>,
         carried_requirements: Option<&[Requirement]>,
     ) -> Option<ClassId> {
         let mut rows = self.cache.get(queue)?.iter();
         let found = rows.find(|(known, _)| {
-            (known.config_version, known.overflow_steps) == (plan, overflow_steps)
+            (known.config_version, known.overflow_steps) == (version, overflow_steps)
                 && known.channel == *channel
                 && known.residency == *residency
                 && known.carried_requirements.as_deref() == carried_requirements

@@ -91,10 +91,10 @@ impl CellSnapshot {
     /// Returns all records in snapshot order. Each is cheap to produce.
     pub fn records(&self) -> impl Iterator<Item = SnapshotRecord> {
         let meta = std::iter::once(SnapshotRecord::Meta(Box::new(self.meta.clone())));
-        let routing_configs = self.routing_configs.iter().map(|(version, plan)| {
+        let routing_configs = self.routing_configs.iter().map(|(version, config)| {
             SnapshotRecord::RoutingConfig(VersionedRoutingConfig {
                 version: *version,
-                plan: plan.clone(),
+                config: config.clone(),
             })
         });
         let queues = self
@@ -180,9 +180,10 @@ impl State {
     fn load(&mut self, record: SnapshotRecord) -> Result<(), LoadError> {
         match record {
             SnapshotRecord::Meta(_) => return Err(LoadError::SecondMeta),
-            SnapshotRecord::RoutingConfig(plan) => {
-                drop(self.routing_configs.insert(plan.version, plan.plan))
-            }
+            SnapshotRecord::RoutingConfig(versioned) => drop(
+                self.routing_configs
+                    .insert(versioned.version, versioned.config),
+            ),
             SnapshotRecord::Queue(queue) => {
                 drop(Arc::make_mut(&mut self.queues).insert(queue.name.clone(), queue))
             }

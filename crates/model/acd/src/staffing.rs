@@ -119,7 +119,8 @@ impl State {
     /// Returns the staffing data of all signed-in agents.
     pub(crate) fn staffed_agents(&self) -> Vec<StaffedAgent<'_>> {
         let channels = self.routing_config().into_iter();
-        let channels: Vec<&ChannelId> = channels.flat_map(|plan| plan.channels.keys()).collect();
+        let channels: Vec<&ChannelId> =
+            channels.flat_map(|config| config.channels.keys()).collect();
         let nothing = Load::default();
         let staffed_agents = self.agents.values().filter_map(|agent| {
             let availability = agent.availability()?;
@@ -234,9 +235,9 @@ mod tests {
     /// Ana becomes eligible for the billing queue through overflow after five minutes.
     #[test]
     fn batched_staffing_matches_per_queue_computation() {
-        let mut acd = TestAcd::with(|plan| {
-            plan.agents.get_mut(&agent("ana")).unwrap().tier = 2;
-            let billing = plan.queues.get_mut(&queue("billing")).unwrap();
+        let mut acd = TestAcd::with(|config| {
+            config.agents.get_mut(&agent("ana")).unwrap().tier = 2;
+            let billing = config.queues.get_mut(&queue("billing")).unwrap();
             billing.requires = vec![Requirement::Tier(1)];
             billing.overflow = vec![OverflowStep {
                 after_ms: 300_000,

@@ -196,7 +196,7 @@ impl State {
     ) -> bool {
         let rules = self
             .routing_config()
-            .and_then(|plan| plan.queues.get(queue));
+            .and_then(|config| config.queues.get(queue));
         let Some(rules) = rules else { return false };
         let work = (queue, step.min(last_step(rules.overflow.len())), residency);
         let count = self.indexes.staffing.count(work, duty_level);
@@ -240,7 +240,7 @@ impl State {
         let queues = self
             .routing_config()
             .into_iter()
-            .flat_map(|plan| &plan.queues);
+            .flat_map(|config| &config.queues);
         let served = queues.flat_map(|(queue, rules)| {
             let steps = 0..=last_step(rules.overflow.len());
             let served = steps

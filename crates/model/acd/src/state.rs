@@ -237,14 +237,14 @@ impl State {
     ) -> Option<&QueueConfig> {
         let pinned = self
             .routing_config_at(version)
-            .and_then(|plan| plan.queues.get(queue));
+            .and_then(|config| config.queues.get(queue));
         pinned.or_else(|| self.queues.get(queue).map(|record| &*record.config))
     }
 
     /// Returns a channel's settings from the active routing configuration.
     pub(crate) fn channel(&self, channel: &ChannelId) -> &ChannelConfig {
         self.routing_config()
-            .and_then(|plan| plan.channels.get(channel))
+            .and_then(|config| config.channels.get(channel))
             .unwrap_or(&UNKNOWN_CHANNEL)
     }
 
@@ -263,8 +263,8 @@ impl State {
     /// Returns true if the active routing configuration pauses a queue.
     pub(crate) fn is_paused_by_config(&self, queue: &QueueId) -> bool {
         self.routing_config()
-            .and_then(|plan| plan.queues.get(queue))
-            .is_some_and(|plan| plan.paused)
+            .and_then(|config| config.queues.get(queue))
+            .is_some_and(|config| config.paused)
     }
 
     /// Returns a queue's record mutably.

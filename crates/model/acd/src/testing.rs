@@ -204,7 +204,7 @@ impl TestAcd {
     pub fn activate_config(&mut self, version: u64, test_config: RoutingConfig) -> Applied {
         self.apply(Command::ActivateRoutingConfig(VersionedRoutingConfig {
             version: RoutingConfigVersion(version),
-            plan: Arc::new(test_config),
+            config: Arc::new(test_config),
         }))
     }
 
@@ -454,20 +454,20 @@ impl TestAcd {
 
     pub fn hold(&mut self, id: ConversationId) -> Reply {
         let by = self.owner_actor(id);
-        let act = self.owner_action(id, by);
-        self.submit(Command::Hold(act))
+        let action = self.owner_action(id, by);
+        self.submit(Command::Hold(action))
     }
 
     pub fn resume(&mut self, id: ConversationId) -> Reply {
         let by = self.owner_actor(id);
-        let act = self.owner_action(id, by);
-        self.submit(Command::Resume(act))
+        let action = self.owner_action(id, by);
+        self.submit(Command::Resume(action))
     }
 
     pub fn finish_wrap_up(&mut self, id: ConversationId) -> Reply {
         let by = self.owner_actor(id);
-        let act = self.owner_action(id, by);
-        self.submit(Command::FinishWrapUp(act))
+        let action = self.owner_action(id, by);
+        self.submit(Command::FinishWrapUp(action))
     }
 
     pub fn transfer(&mut self, id: ConversationId, by: Actor, target: TransferTarget) -> Reply {

@@ -221,7 +221,7 @@ impl State {
     /// Returns true if `expired` out of `ended` offers exceeds the configured threshold above which
     /// missed offers are not counted against agents.
     pub(crate) fn is_spike(&self, ended: u32, expired: u32) -> bool {
-        let Some(policy) = self.routing_config().map(|plan| &plan.policy) else {
+        let Some(policy) = self.routing_config().map(|config| &config.policy) else {
             return false;
         };
         let most = u64::from(ended) * u64::from(policy.expiry_spike_permille);
@@ -309,7 +309,7 @@ impl State {
     pub fn lost_after_ms(&self, name: &AgentId) -> u64 {
         let default_ms = self
             .routing_config()
-            .map_or(60_000, |plan| plan.policy.agent_lost_timeout_ms);
+            .map_or(60_000, |config| config.policy.agent_lost_timeout_ms);
         let index = self.indexes.agents.get(name).into_iter();
         let owned = index.clone().flat_map(|index| &index.conversations);
         let owned = owned.filter_map(|index| self.rules(self.conversations.get(index)?));

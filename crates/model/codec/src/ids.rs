@@ -243,8 +243,8 @@ pub(crate) fn actor(actor: Option<&pb::Actor>) -> Result<Actor, CodecError> {
         Kind::Bot(bot) => Actor::Bot {
             owner_epoch: OwnerEpoch(bot.owner_epoch),
         },
-        Kind::Supervisor(staff) => Actor::Supervisor {
-            supervisor: name(&staff.supervisor, "actor.supervisor")?,
+        Kind::Supervisor(supervisor) => Actor::Supervisor {
+            supervisor: name(&supervisor.supervisor, "actor.supervisor")?,
         },
     })
 }

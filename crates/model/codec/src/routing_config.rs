@@ -31,8 +31,8 @@ pub const ROUTING_CONFIG_FORMAT: u32 = 1;
 pub const ROUTING_CONFIG_BYTES_MAX: usize = 1 << 20;
 
 /// Encodes a routing configuration.
-pub fn encode_routing_config(plan: &RoutingConfig) -> Vec<u8> {
-    routing_config_to_wire(plan).encode_to_vec()
+pub fn encode_routing_config(config: &RoutingConfig) -> Vec<u8> {
+    routing_config_to_wire(config).encode_to_vec()
 }
 
 /// Decodes a routing configuration.
@@ -73,9 +73,9 @@ pub fn priority(stored: i32) -> Result<Option<Priority>, CodecError> {
 
 /// Validates a routing configuration with the `topology` crate's rules and checks its encoded size.
 /// Returns all errors.
-pub fn validate_routing_config(plan: &RoutingConfig) -> Vec<RoutingValidationError> {
-    let mut errors = topology::validate(plan);
-    let bytes = routing_config_to_wire(plan).encoded_len();
+pub fn validate_routing_config(config: &RoutingConfig) -> Vec<RoutingValidationError> {
+    let mut errors = topology::validate(config);
+    let bytes = routing_config_to_wire(config).encoded_len();
     if bytes > ROUTING_CONFIG_BYTES_MAX {
         let problem = ValidationProblem::TooLarge {
             bytes,

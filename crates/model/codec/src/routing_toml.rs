@@ -81,9 +81,9 @@ pub fn parse_with(
     text: &str,
     extra_checks: impl Fn(&RoutingConfig) -> Vec<RoutingValidationError>,
 ) -> Result<RoutingConfig, Vec<RoutingTomlError>> {
-    read(text, |plan| {
-        let mut errors = validate_routing_config(plan);
-        for error in extra_checks(plan) {
+    read(text, |config| {
+        let mut errors = validate_routing_config(config);
+        for error in extra_checks(config) {
             if errors.iter().all(|existing| existing.path != error.path) {
                 errors.push(error);
             }
@@ -107,13 +107,13 @@ fn read(
     let document = Document::parse(text).map_err(|error| vec![syntax_error(text, &error)])?;
     let mut reader = TomlReader::new(text);
     let root = reader.root(document.as_table());
-    let Some(plan) = sections::routing_config(&mut reader, &root) else {
+    let Some(config) = sections::routing_config(&mut reader, &root) else {
         return Err(reader.into_errors());
     };
     if reader.has_errors() {
         return Err(reader.into_errors());
     }
-    for fault in check(&plan) {
+    for fault in check(&config) {
         let message = match fault.path.0.is_empty() {
             true => fault.problem.to_string(),
             false => fault.to_string(),
@@ -124,7 +124,7 @@ fn read(
     if reader.has_errors() {
         Err(reader.into_errors())
     } else {
-        Ok(plan)
+        Ok(config)
     }
 }
 

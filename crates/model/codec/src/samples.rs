@@ -90,7 +90,7 @@ fn actors() -> impl Strategy<Value = Actor> {
         any::<u64>().prop_map(|owner_epoch| Actor::Bot {
             owner_epoch: OwnerEpoch(owner_epoch)
         }),
-        names().prop_map(|staff| Actor::Supervisor { supervisor: staff }),
+        names().prop_map(|supervisor| Actor::Supervisor { supervisor }),
     ]
 }
 
@@ -316,10 +316,10 @@ fn supervisor_commands() -> BoxedStrategy<Command> {
             })
         }),
         (names(), any::<u64>(), any::<u8>(), residencies()).prop_map(|overflow| {
-            let (queue, plan, steps, within) = overflow;
+            let (queue, version, steps, within) = overflow;
             Command::OverflowQueue(OverflowQueue {
                 queue,
-                config_version: RoutingConfigVersion(plan),
+                config_version: RoutingConfigVersion(version),
                 steps,
                 within,
             })
@@ -559,10 +559,10 @@ fn leader_commands() -> BoxedStrategy<Command> {
         Just(Command::RaiseVersion(NEWEST_VERSION)),
         owned_buckets().prop_map(|held| Command::AssignBuckets(Arc::new(held))),
         migration_commands(),
-        (any::<u64>(), routing_configs()).prop_map(|(version, plan)| {
+        (any::<u64>(), routing_configs()).prop_map(|(version, config)| {
             Command::ActivateRoutingConfig(VersionedRoutingConfig {
                 version: RoutingConfigVersion(version),
-                plan: Arc::new(plan),
+                config: Arc::new(config),
             })
         }),
     ]
@@ -698,12 +698,12 @@ fn agent_requirements() -> impl Strategy<Value = RemoteAgentCriteria> {
     );
     (conversations(), names(), names(), rules, selector).prop_map(
         |(conversation, queue, channel, rules, (selector, prefer, skipped_agents))| {
-            let (plan, overflow_steps, position, residency, max_cost_ms) = rules;
+            let (version, overflow_steps, position, residency, max_cost_ms) = rules;
             RemoteAgentCriteria {
                 conversation,
                 queue,
                 channel,
-                config_version: RoutingConfigVersion(plan),
+                config_version: RoutingConfigVersion(version),
                 overflow_steps,
                 residency,
                 selector,

@@ -35,7 +35,7 @@ pub const CONTROL_FORMAT: u32 = 1;
 /// collects the records, and each call encodes only as many as fill one chunk.
 pub struct CellChunks {
     frozen: Option<CellSnapshot>,
-    parts: std::vec::IntoIter<SnapshotRecord>,
+    records: std::vec::IntoIter<SnapshotRecord>,
     writer: ChunkWriter,
 }
 
@@ -44,7 +44,7 @@ impl CellChunks {
     pub fn new(frozen: CellSnapshot) -> Self {
         Self {
             frozen: Some(frozen),
-            parts: Vec::new().into_iter(),
+            records: Vec::new().into_iter(),
             writer: ChunkWriter::default(),
         }
     }
@@ -57,11 +57,13 @@ impl Iterator for CellChunks {
         if let Some(frozen) = self.frozen.take() {
             // This copies only pointers: a million conversations take 24 MiB until encoding
             // finishes.
-            self.parts = frozen.records().collect::<Vec<_>>().into_iter();
+            self.records = frozen.records().collect::<Vec<_>>().into_iter();
         }
-        let Self { parts, writer, .. } = self;
+        let Self {
+            records, writer, ..
+        } = self;
         writer.next_chunk(
-            || parts.next().map(|part| cell_to_wire::record(&part)),
+            || records.next().map(|part| cell_to_wire::record(&part)),
             cell_to_wire::tail,
         )
     }
@@ -108,8 +110,8 @@ impl StateHash {
 /// # Errors
 /// Fails if the snapshot is incomplete or corrupt, or uses a newer format.
 pub fn decode_cell<C: AsRef<[u8]>>(chunks: &[C]) -> Result<Cell, CodecError> {
-    let parts = cell_from_wire::records(chunks)?;
-    Cell::from_records(parts).map_err(|error| CodecError::CorruptSnapshot {
+    let records = cell_from_wire::records(chunks)?;
+    Cell::from_records(records).map_err(|error| CodecError::CorruptSnapshot {
         reason: error.to_string(),
     })
 }
@@ -122,9 +124,9 @@ pub struct ControlChunks {
 
 impl ControlChunks {
     /// Creates an iterator over the chunks of a control state.
-    pub fn new(parts: &ControlState) -> Self {
+    pub fn new(state: &ControlState) -> Self {
         Self {
-            records: control_to_wire::records(parts).into_iter(),
+            records: control_to_wire::records(state).into_iter(),
             writer: ChunkWriter::default(),
         }
     }

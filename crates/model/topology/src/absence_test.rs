@@ -7,7 +7,7 @@ use super::absence::{ABSENT_AFTER_MS, AbsenceTracker, PRESENT_AFTER_MS, unreacha
 use super::command::{DecommissionNode, Drain, DrainTarget, FIRST_CELL};
 use super::placement::{control_voters, desired_voters};
 use super::sites::Reachability;
-use super::state_test::{ControlFixture, request, site, staff};
+use super::state_test::{ControlFixture, operator, request, site};
 use super::{ControlCommand, SiteState};
 use types::ids::{NodeId, SiteId};
 
@@ -90,7 +90,7 @@ fn decommission_prefers_available_node_over_absent_successor() {
         bench.join_second_node("sha");
         let retired = ControlCommand::RetireNode(DecommissionNode {
             request_id: request("r1"),
-            by: staff(),
+            by: operator(),
             node: SHA,
             successor,
         });
@@ -190,7 +190,7 @@ fn drained_within(spread_ms: u64) -> ControlFixture {
     let mut bench = five_voters();
     let drain = ControlCommand::Drain(Drain {
         request_id: request("d1"),
-        by: staff(),
+        by: operator(),
         target: DrainTarget::Node(FRA_2),
         reason: "new disks".to_owned(),
         spread_ms,

@@ -37,7 +37,7 @@ pub struct ControlEntry {
 pub enum ControlCommand {
     /// Bootstraps the cluster. This is the group's first entry, proposed by the node on which
     /// `init` ran.
-    Found(BootstrapCluster),
+    Bootstrap(BootstrapCluster),
     /// Adds a node to the cluster and assigns its ID.
     Join(Join),
     /// Updates a node's addresses and software version. The node proposes this every time it
@@ -62,14 +62,14 @@ pub enum ControlCommand {
     },
     /// Activates a new version of the routing configuration if the expected version is still
     /// active.
-    ApplyPlan(ApplyRoutingConfig),
+    ApplyRoutingConfig(ApplyRoutingConfig),
     /// Drains a node or a site.
     Drain(Drain),
     /// Returns a node or a site to service.
     Resume(Resume),
     /// Removes all other nodes and continues with a single node under a new cluster ID. This
     /// command is never proposed: recovery writes it into the log of a stopped node.
-    Refound(ForceNewCluster),
+    ForceNewCluster(ForceNewCluster),
     /// Stages a change to the layout, which specifies the sites where each cell has voters.
     StageLayout(StageLayout),
     /// Activates the staged layout, an operator's choice of the sites where each cell has voters.
@@ -447,5 +447,5 @@ pub struct ApplyRoutingConfig {
     /// The version that the change is based on, or 0 if there is no configuration yet.
     pub expected: RoutingConfigVersion,
     /// The new routing configuration. The proposer must have run `validate` on it.
-    pub plan: Arc<RoutingConfig>,
+    pub config: Arc<RoutingConfig>,
 }

@@ -32,7 +32,7 @@ const SHORT_TEXT_BYTES_MAX: usize = 64;
 pub(super) type ControlDecision = Result<(ControlOutcome, Vec<ControlEvent>), ControlRefusal>;
 
 pub(super) fn decide(topology: &ControlState, command: &ControlCommand) -> ControlDecision {
-    if let ControlCommand::Found(bootstrap) = command {
+    if let ControlCommand::Bootstrap(bootstrap) = command {
         return decide_bootstrap(topology, bootstrap);
     }
     let cluster = topology
@@ -40,7 +40,7 @@ pub(super) fn decide(topology: &ControlState, command: &ControlCommand) -> Contr
         .as_ref()
         .ok_or(ControlRefusal::NotBootstrapped)?;
     match command {
-        ControlCommand::Found(bootstrap) => decide_bootstrap(topology, bootstrap),
+        ControlCommand::Bootstrap(bootstrap) => decide_bootstrap(topology, bootstrap),
         ControlCommand::Join(join) => decide_join(topology, cluster, join),
         ControlCommand::NodeAddress(moved) => decide_address(topology, cluster, moved),
         ControlCommand::RetireNode(decommission) => {
@@ -49,12 +49,12 @@ pub(super) fn decide(topology: &ControlState, command: &ControlCommand) -> Contr
         ControlCommand::ReplaceSite(replace) => super::replace::decide(topology, replace),
         ControlCommand::RemoveNode(remove) => decide_remove(topology, remove),
         ControlCommand::CreateCell(create) => decide_create_cell(topology, create),
-        ControlCommand::PlaceCell(place) => decide_place_cell(topology, place),
+        ControlCommand::PlaceCell(placement) => decide_place_cell(topology, placement),
         ControlCommand::CellRunning { cell } => decide_running(topology, *cell),
-        ControlCommand::ApplyPlan(apply) => decide_apply_routing_config(topology, apply),
+        ControlCommand::ApplyRoutingConfig(apply) => decide_apply_routing_config(topology, apply),
         ControlCommand::Drain(drain) => super::drain::drain(topology, drain),
         ControlCommand::Resume(resume) => super::drain::resume(topology, resume),
-        ControlCommand::Refound(force) => {
+        ControlCommand::ForceNewCluster(force) => {
             member_node(topology, force.node)?;
             let forced = ControlEvent::NewClusterForced(force.clone());
             Ok((ControlOutcome::Nothing, vec![forced]))
@@ -335,20 +335,22 @@ fn decide_create_cell(topology: &ControlState, create: &CreateCell) -> ControlDe
     ))
 }
 
-fn decide_place_cell(topology: &ControlState, place: &PlaceCell) -> ControlDecision {
+fn decide_place_cell(topology: &ControlState, placement: &PlaceCell) -> ControlDecision {
     let cell = topology
         .cells
-        .get(&place.cell)
-        .ok_or(ControlRefusal::CellNotFound { cell: place.cell })?;
-    check_members(topology, &place.members)?;
-    check_secondary_voters(topology, place)?;
-    check_sites(topology, place.cell, place.members.keys())?;
-    if cell.members == place.members && cell.secondary_voters == place.secondary_voters {
+        .get(&placement.cell)
+        .ok_or(ControlRefusal::CellNotFound {
+            cell: placement.cell,
+        })?;
+    check_members(topology, &placement.members)?;
+    check_secondary_voters(topology, placement)?;
+    check_sites(topology, placement.cell, placement.members.keys())?;
+    if cell.members == placement.members && cell.secondary_voters == placement.secondary_voters {
         return Ok((ControlOutcome::Nothing, Vec::new()));
     }
     Ok((
         ControlOutcome::Nothing,
-        vec![ControlEvent::CellPlaced(place.clone())],
+        vec![ControlEvent::CellPlaced(placement.clone())],
     ))
 }
 
@@ -400,7 +402,7 @@ fn decide_apply_routing_config(
     if topology
         .routing_configs
         .last()
-        .is_some_and(|stored| stored.plan == apply.plan)
+        .is_some_and(|stored| stored.config == apply.config)
     {
         let outcome = ControlOutcome::RoutingConfigApplied {
             version: current,
@@ -408,7 +410,7 @@ fn decide_apply_routing_config(
         };
         return Ok(request.record_outcome(topology, outcome, None));
     }
-    if let Some(fault) = topology.residency_violations(&apply.plan).first() {
+    if let Some(fault) = topology.residency_violations(&apply.config).first() {
         let fault = fault.to_string();
         return Err(ControlRefusal::ConfigViolatesResidency { fault });
     }
@@ -417,7 +419,7 @@ fn decide_apply_routing_config(
         version,
         wall_ms: topology.wall_ms,
         by: apply.by.clone(),
-        plan: apply.plan.clone(),
+        config: apply.config.clone(),
     };
     let applied = ControlEvent::RoutingConfigApplied(Arc::new(stored));
     Ok(request.record_outcome(
@@ -444,7 +446,7 @@ fn retried_apply(
     let differs = topology
         .routing_configs
         .iter()
-        .any(|stored| stored.version == version && stored.plan != apply.plan);
+        .any(|stored| stored.version == version && stored.config != apply.config);
     if differs {
         return Err(ControlRefusal::RequestIdReused {
             request_id: apply.request_id.clone(),
@@ -531,15 +533,15 @@ fn check_members(
 /// has a quorum without that site.
 fn check_secondary_voters(
     topology: &ControlState,
-    place: &PlaceCell,
+    placement: &PlaceCell,
 ) -> Result<(), ControlRefusal> {
-    check_node_sites(topology, &place.secondary_voters)?;
-    let votes = place.voters().count();
+    check_node_sites(topology, &placement.secondary_voters)?;
+    let votes = placement.voters().count();
     let fits = |site: &SiteId, node: &NodeId| {
-        let first = place.members.get(site);
+        let first = placement.members.get(site);
         first.is_some_and(|first| first != node) && votes.saturating_sub(2) > votes / 2
     };
-    let mut secondary_voters = place.secondary_voters.iter();
+    let mut secondary_voters = placement.secondary_voters.iter();
     match secondary_voters.find(|(site, node)| !fits(site, node)) {
         None => Ok(()),
         Some((site, _)) => Err(ControlRefusal::InvalidSecondaryVoter { site: site.clone() }),

@@ -7,7 +7,7 @@ use super::leadership::{
 };
 use super::placement::{control_voters, desired_members};
 use super::sites::SiteFailover;
-use super::state_test::{ControlFixture, request, site, staff};
+use super::state_test::{ControlFixture, operator, request, site};
 use super::{ControlCommand, ControlRefusal, SiteState};
 use types::ids::{CellId, NodeId};
 
@@ -23,7 +23,7 @@ fn drain(id: &str, target: DrainTarget) -> ControlCommand {
 fn drain_within(id: &str, target: DrainTarget, spread_ms: u64) -> ControlCommand {
     ControlCommand::Drain(Drain {
         request_id: request(id),
-        by: staff(),
+        by: operator(),
         target,
         reason: "new disks".to_owned(),
         spread_ms,
@@ -33,7 +33,7 @@ fn drain_within(id: &str, target: DrainTarget, spread_ms: u64) -> ControlCommand
 fn resume(id: &str, target: DrainTarget) -> ControlCommand {
     ControlCommand::Resume(Resume {
         request_id: request(id),
-        by: staff(),
+        by: operator(),
         target,
     })
 }

@@ -58,26 +58,29 @@ impl ControlState {
         account: &AccountId,
         customer: &CustomerKey,
     ) -> Result<CellId, HomeCellError> {
-        let plan = &self
+        let config = &self
             .routing_configs
             .last()
             .ok_or(HomeCellError::Forming)?
-            .plan;
-        let cell = match plan.channel_accounts.get(account) {
+            .config;
+        let cell = match config.channel_accounts.get(account) {
             Some(found) => {
-                let bucket = Bucket::for_customer(&plan.tenant, account, customer);
+                let bucket = Bucket::for_customer(&config.tenant, account, customer);
                 self.buckets.cell_of(&found.site, bucket)
             }
             None => self.buckets.default_cell,
         };
-        let region = plan.channel_accounts.get(account).map(|found| &found.site);
+        let region = config
+            .channel_accounts
+            .get(account)
+            .map(|found| &found.site);
         let cell = self.effective_cell(region, cell.ok_or(HomeCellError::Forming)?);
         let cell = cell.ok_or(HomeCellError::Forming)?;
         match self.cells.get(&cell) {
             Some(found) if self.is_forming() && !self.is_final_owner(found, region) => {
                 Err(HomeCellError::Forming)
             }
-            Some(found) if found.is_within(plan.residency_of(account)) => Ok(cell),
+            Some(found) if found.is_within(config.residency_of(account)) => Ok(cell),
             Some(_) => Err(HomeCellError::OutsideResidency),
             None => Err(HomeCellError::UnknownCell { cell }),
         }
@@ -110,8 +113,8 @@ impl ControlState {
     /// Returns the cell for the agent's site in the newest configuration that contains the agent.
     /// Never returns a cell that was given up permanently.
     fn cell_by_site(&self, agent: &AgentId) -> Option<CellId> {
-        let mut plans = self.routing_configs.iter().rev();
-        let profile = plans.find_map(|stored| stored.plan.agents.get(agent))?;
+        let mut configs = self.routing_configs.iter().rev();
+        let profile = configs.find_map(|stored| stored.config.agents.get(agent))?;
         self.cell_for(&profile.site)
     }
 
@@ -185,7 +188,7 @@ impl ControlState {
     pub(super) fn update_agent_placements(&mut self, before: &Self) {
         let mut agents: Vec<AgentId> = self.agent_placements.keys().cloned().collect();
         if let Some(stored) = self.routing_configs.last() {
-            agents.extend(stored.plan.agents.keys().cloned());
+            agents.extend(stored.config.agents.keys().cloned());
         }
         for agent in agents {
             let (was, now) = (before.agent_placement(&agent), self.cell_by_site(&agent));

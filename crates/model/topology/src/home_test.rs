@@ -52,7 +52,7 @@ fn two_cells() -> ControlState {
         version: RoutingConfigVersion(1),
         wall_ms: 0,
         by: StaffId::new("op").expect("well formed"),
-        plan: Arc::new(small_config()),
+        config: Arc::new(small_config()),
     };
     ControlState {
         cells: BTreeMap::from([(ONE, cell("main")), (TWO, cell("fra-c1"))]),
@@ -198,8 +198,8 @@ fn with_pending_move() -> (ControlState, AgentId) {
     let bucket_count = usize::from(BUCKETS);
     topology.buckets.regions = BTreeMap::from([(fra(), vec![ONE; bucket_count])]);
     topology.cells.get_mut(&ONE).expect("the cell exists").home = sha();
-    let plan = &topology.routing_configs[0].plan;
-    let mut agents = plan.agents.iter();
+    let config = &topology.routing_configs[0].config;
+    let mut agents = config.agents.iter();
     let (agent, _) = agents.find(|(_, agent)| agent.site == fra()).expect("one");
     let agent = agent.clone();
     (topology, agent)
@@ -275,13 +275,13 @@ fn agent_stays_in_previous_cell_until_released() {
 fn reverted_site_change_gives_agent_a_new_placement() {
     let (topology, agent) = with_pending_move();
     let config_with = |site: SiteId, version| {
-        let mut plan = small_config();
-        plan.agents.get_mut(&agent).expect("one").site = site;
-        ControlCommand::ApplyPlan(ApplyRoutingConfig {
+        let mut config = small_config();
+        config.agents.get_mut(&agent).expect("one").site = site;
+        ControlCommand::ApplyRoutingConfig(ApplyRoutingConfig {
             request_id: RequestId::new(&format!("p{version}")).expect("well formed"),
             by: StaffId::new("op").expect("well formed"),
             expected: RoutingConfigVersion(version),
-            plan: Arc::new(plan),
+            config: Arc::new(config),
         })
     };
     let mut topology = topology;

@@ -129,8 +129,8 @@ pub(super) fn stage(topology: &ControlState, stage: &StageLayout) -> ControlDeci
             voter_sites
         }
         LayoutChange::Restore { version } => {
-            let mut kept = layouts.applied.iter();
-            let found = kept.find(|layout| layout.version == *version);
+            let mut applied = layouts.applied.iter();
+            let found = applied.find(|layout| layout.version == *version);
             let found = found.ok_or(ControlRefusal::LayoutNotFound { version: *version })?;
             found.voter_sites.clone()
         }

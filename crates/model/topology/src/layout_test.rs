@@ -8,7 +8,7 @@ use super::command::{
 };
 use super::placement::desired_members;
 use super::reply::ControlReply;
-use super::state_test::{ControlFixture, request, site, staff};
+use super::state_test::{ControlFixture, operator, request, site};
 use super::{ControlCommand, ControlOutcome, ControlRefusal, SiteState};
 use types::ids::{CellId, NodeId, SiteId};
 
@@ -19,7 +19,7 @@ fn sites(names: &[&str]) -> BTreeSet<SiteId> {
 fn stage(bench: &mut ControlFixture, id: &str, change: LayoutChange) -> ControlReply {
     bench.submit(ControlCommand::StageLayout(StageLayout {
         request_id: request(id),
-        by: staff(),
+        by: operator(),
         change,
     }))
 }
@@ -33,7 +33,7 @@ fn assign(bench: &mut ControlFixture, id: &str, names: &[&str]) -> ControlReply 
 fn apply(bench: &mut ControlFixture, id: &str, version: u64) -> ControlReply {
     bench.submit(ControlCommand::ApplyLayout(ApplyLayout {
         request_id: request(id),
-        by: staff(),
+        by: operator(),
         version,
     }))
 }
@@ -150,7 +150,7 @@ fn forced_single_node_cluster_grows_to_three_voters_with_three_sites() {
     let cluster = ClusterId::new("again").expect("well formed");
     let node = NodeId(2);
     bench
-        .submit(ControlCommand::Refound(ForceNewCluster {
+        .submit(ControlCommand::ForceNewCluster(ForceNewCluster {
             cluster: cluster.clone(),
             node,
             surviving_cells: BTreeSet::from([FIRST_CELL]),
@@ -178,7 +178,7 @@ fn forced_single_node_cluster_grows_to_three_voters_with_three_sites() {
 fn sole_voter_cannot_be_decommissioned() {
     let mut bench = ControlFixture::with_cell();
     let (cluster, node) = (ClusterId::new("again").expect("well formed"), NodeId(2));
-    let force = ControlCommand::Refound(ForceNewCluster {
+    let force = ControlCommand::ForceNewCluster(ForceNewCluster {
         cluster,
         node,
         surviving_cells: BTreeSet::from([FIRST_CELL]),
@@ -187,7 +187,7 @@ fn sole_voter_cannot_be_decommissioned() {
     bench.join_second_node("fra");
     let decommission = DecommissionNode {
         request_id: request("t1"),
-        by: staff(),
+        by: operator(),
         node,
         successor: None,
     };

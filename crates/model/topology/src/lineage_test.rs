@@ -72,13 +72,13 @@ fn request(id: &str) -> RequestId {
 
 /// Returns a configuration with two channel accounts in one region, one of which is restricted to
 /// three sites.
-fn plan() -> RoutingConfig {
-    let mut plan = small_config();
-    let mut bound = plan.channel_accounts[&web()].clone();
+fn base_config() -> RoutingConfig {
+    let mut config = small_config();
+    let mut bound = config.channel_accounts[&web()].clone();
     bound.residency = Residency::restricted_to(["dub", "fra", "muc"].map(site).into());
     let name = AccountId::new("bound-de").expect("well formed");
-    plan.channel_accounts.insert(name, bound);
-    plan
+    config.channel_accounts.insert(name, bound);
+    config
 }
 
 fn placed(home: &str, sites: [&str; 3]) -> Placed {
@@ -92,12 +92,12 @@ fn placed(home: &str, sites: [&str; 3]) -> Placed {
     }
 }
 
-fn control(plan: &Arc<RoutingConfig>) -> ControlStateMachine {
+fn control(config: &Arc<RoutingConfig>) -> ControlStateMachine {
     let stored = StoredRoutingConfig {
         version: RoutingConfigVersion(1),
         wall_ms: 0,
         by: StaffId::new("op").expect("well formed"),
-        plan: plan.clone(),
+        config: config.clone(),
     };
     let three = Placed {
         running: false,
@@ -137,10 +137,10 @@ struct World {
 
 impl World {
     fn new() -> Self {
-        let plan = Arc::new(plan());
+        let config = Arc::new(base_config());
         let cells = [ONE, TWO, THREE];
         let mut world = Self {
-            control: control(&plan),
+            control: control(&config),
             cells: cells.map(|id| (id, Cell::new(id))).into(),
             taken: None,
             written: 0,
@@ -149,7 +149,7 @@ impl World {
             let held = world.control.state().buckets.held_by(id);
             let adopted = VersionedRoutingConfig {
                 version: RoutingConfigVersion(1),
-                plan: plan.clone(),
+                config: config.clone(),
             };
             for command in [
                 Command::ActivateRoutingConfig(adopted),

@@ -31,22 +31,22 @@ fn rule(attribute: &str, values: &[&str], to: &str) -> IntakeRule {
     }
 }
 
-fn errors(plan: &RoutingConfig) -> Vec<String> {
-    validate(plan).iter().map(ToString::to_string).collect()
+fn errors(config: &RoutingConfig) -> Vec<String> {
+    validate(config).iter().map(ToString::to_string).collect()
 }
 
 #[test]
 fn rejects_rule_shadowed_by_broader_earlier_rule() {
     let rules = |first: &[&str], second: &[&str]| {
-        let mut plan = small_config();
+        let mut config = small_config();
         let levels = AttributeConfig::Listed(vec!["gold".to_owned(), "silver".to_owned()]);
         let level = "level".parse().expect("well formed");
-        plan.attributes.insert(level, levels);
-        plan.intake = vec![
+        config.attributes.insert(level, levels);
+        config.intake = vec![
             rule("level", first, "orders"),
             rule("level", second, "orders"),
         ];
-        errors(&plan)
+        errors(&config)
     };
     assert_eq!(
         rules(&["gold", "silver"], &["gold"]),
@@ -58,12 +58,13 @@ fn rejects_rule_shadowed_by_broader_earlier_rule() {
 /// Returns a configuration whose Dublin account is restricted to three sites. A rule routes its
 /// customers to `orders`, which has no agent at those sites. Agent `ben` serves the other queue.
 fn restricted_config() -> RoutingConfig {
-    let mut plan = small_config();
-    let fra = plan.sites[&site("fra")].clone();
+    let mut config = small_config();
+    let fra = config.sites[&site("fra")].clone();
     let allowed = ["dub", "lon", "muc"];
-    plan.sites
+    config
+        .sites
         .extend(allowed.map(|name| (site(name), fra.clone())));
-    let ana = plan
+    let ana = config
         .agents
         .values()
         .next()
@@ -76,35 +77,37 @@ fn restricted_config() -> RoutingConfig {
         ..ana
     };
     let name = AgentId::new("ben").expect("well formed");
-    plan.agents.insert(name, ben);
+    config.agents.insert(name, ben);
     let german = LanguageId::new("de").expect("well formed");
     let all_else = QueueConfig {
         requires: vec![Requirement::Language(german, Level(3))],
-        ..plan.queues[&queue("orders")].clone()
+        ..config.queues[&queue("orders")].clone()
     };
-    plan.queues.insert(queue("all-else"), all_else);
-    for account in plan.channel_accounts.values_mut() {
+    config.queues.insert(queue("all-else"), all_else);
+    for account in config.channel_accounts.values_mut() {
         account.site = site("dub");
         account.queue = queue("all-else");
         account.residency = Residency::restricted_to(allowed.map(site).into());
     }
-    plan
+    config
 }
 
 #[test]
 fn region_rule_makes_later_queues_unreachable_for_that_region() {
-    let mut plan = restricted_config();
+    let mut config = restricted_config();
     assert_eq!(
-        errors(&plan),
+        errors(&config),
         [
             "channel_account.web-de.residency: no agent at dub, lon, muc can serve queue \"orders\", \
              which this channel account routes to; add such an agent, or add an intake rule for \
              the account's region before the rule that selects this queue"
         ]
     );
-    plan.intake.insert(0, rule("region", &["dub"], "all-else"));
+    config
+        .intake
+        .insert(0, rule("region", &["dub"], "all-else"));
     assert_eq!(
-        errors(&plan),
+        errors(&config),
         Vec::<String>::new(),
         "the suggested fix works"
     );

@@ -4,7 +4,7 @@ use super::command::{Drain, DrainTarget, FIRST_CELL, LayoutChange, ReplaceSite, 
 use super::placement::{control_voters, desired_members};
 use super::reply::ControlReply;
 use super::sites::SiteFailover;
-use super::state_test::{ControlFixture, request, site, staff};
+use super::state_test::{ControlFixture, operator, request, site};
 use super::{ControlCommand, ControlOutcome, ControlRefusal, SiteState};
 use types::ids::NodeId;
 
@@ -22,7 +22,7 @@ fn replace(
 ) -> ControlReply {
     bench.submit(ControlCommand::ReplaceSite(ReplaceSite {
         request_id: request(id),
-        by: staff(),
+        by: operator(),
         site: site("fra"),
         nodes: nodes.iter().copied().collect(),
         successor: site(successor),
@@ -83,7 +83,7 @@ fn drained_site_stays_drained_after_node_replacement() {
     bench.join_second_node("fra");
     let drain = ControlCommand::Drain(Drain {
         request_id: request("d1"),
-        by: staff(),
+        by: operator(),
         target: DrainTarget::Site(site("fra")),
         reason: "no roof yet".to_owned(),
         spread_ms: 0,
@@ -101,7 +101,7 @@ fn successor_site_becomes_home_and_layout_can_change() {
         let sites = ["iad", "lon", "sha"].map(site).into();
         bench.submit(ControlCommand::StageLayout(StageLayout {
             request_id: request(id),
-            by: staff(),
+            by: operator(),
             change: LayoutChange::Assign {
                 cell: FIRST_CELL,
                 sites,

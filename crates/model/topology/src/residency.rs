@@ -30,18 +30,18 @@ impl ControlState {
         let Some((cell, stored)) = self.cells.get(&id).zip(self.routing_configs.last()) else {
             return Residency::default();
         };
-        let accounts = stored.plan.channel_accounts.iter();
+        let accounts = stored.config.channel_accounts.iter();
         let restricted = accounts.filter(|(_, found)| !found.residency.is_anywhere());
         let here = restricted.filter(|(account, found)| {
-            found.site == cell.home || self.cells_of(account, &stored.plan).contains(&id)
+            found.site == cell.home || self.cells_of(account, &stored.config).contains(&id)
         });
         // The cell still stores the data of accounts that were removed from the configuration.
         let residual = self.residual_accounts.get(&id).into_iter().flatten();
         let removed =
-            residual.filter(|account| !stored.plan.channel_accounts.contains_key(*account));
+            residual.filter(|account| !stored.config.channel_accounts.contains_key(*account));
         let removed = removed.filter_map(|account| {
-            let mut plans = self.routing_configs.iter().rev();
-            plans.find_map(|stored| stored.plan.channel_accounts.get(account))
+            let mut configs = self.routing_configs.iter().rev();
+            configs.find_map(|stored| stored.config.channel_accounts.get(account))
         });
         let restrictions = here.map(|(_, found)| found).chain(removed);
         let restrictions = restrictions.map(|found| &found.residency);
@@ -52,41 +52,41 @@ impl ControlState {
     /// Returns the sites where a future cell of `home` may have voters.
     pub fn residency_at(&self, home: &SiteId) -> Residency {
         let accounts = self.routing_configs.last().into_iter();
-        let accounts = accounts.flat_map(|stored| stored.plan.channel_accounts.values());
+        let accounts = accounts.flat_map(|stored| stored.config.channel_accounts.values());
         let here = accounts.filter(|account| account.site == *home);
         here.fold(Residency::default(), |all, one| {
             all.intersect(&one.residency)
         })
     }
 
-    /// Returns the cell in which an account's conversations start under `plan`, and the cells in
+    /// Returns the cell in which an account's conversations start under `config`, and the cells in
     /// which they started before.
-    fn cells_of(&self, account: &AccountId, plan: &RoutingConfig) -> BTreeSet<CellId> {
-        let found = plan.channel_accounts.get(account);
+    fn cells_of(&self, account: &AccountId, config: &RoutingConfig) -> BTreeSet<CellId> {
+        let found = config.channel_accounts.get(account);
         let now = found.and_then(|found| self.cell_for(&found.site));
         let before = self.residual_accounts.iter();
         let before = before.filter(|(_, accounts)| accounts.contains(account));
         before.map(|(cell, _)| *cell).chain(now).collect()
     }
 
-    /// Returns the residency restrictions in `plan` that the current placement violates, each with
-    /// a suggested fix. Unchanged accounts are skipped, so that the loss of a cell does not block
-    /// unrelated changes.
-    pub fn residency_violations(&self, plan: &RoutingConfig) -> Vec<RoutingValidationError> {
+    /// Returns the residency restrictions in `config` that the current placement violates, each
+    /// with a suggested fix. Unchanged accounts are skipped, so that the loss of a cell does not
+    /// block unrelated changes.
+    pub fn residency_violations(&self, config: &RoutingConfig) -> Vec<RoutingValidationError> {
         let active = self
             .routing_configs
             .last()
-            .map(|stored| &stored.plan.channel_accounts);
-        let accounts = plan.channel_accounts.iter().filter(|(account, found)| {
+            .map(|stored| &stored.config.channel_accounts);
+        let accounts = config.channel_accounts.iter().filter(|(account, found)| {
             let was = active.and_then(|accounts| accounts.get(*account));
             was.is_none_or(|was| (&was.site, &was.residency) != (&found.site, &found.residency))
         });
         let restricted = accounts.filter(|(_, found)| !found.residency.is_anywhere());
         let errors = restricted.filter_map(|(account, found)| {
-            let mut cells = self.cells_of(account, plan);
+            let mut cells = self.cells_of(account, config);
             // Existing data is in the cell of the account's previous site.
             if let Some(stored) = self.routing_configs.last() {
-                cells.extend(self.cells_of(account, &stored.plan));
+                cells.extend(self.cells_of(account, &stored.config));
             }
             let votes = cells.iter().flat_map(|id| {
                 let cell = self.cells.get(id);
@@ -151,7 +151,7 @@ impl ControlState {
     /// from, because those cells still store the accounts' data.
     pub(super) fn update_residual_accounts(&mut self, before: &Self) {
         if let Some(stored) = before.routing_configs.last() {
-            let accounts = stored.plan.channel_accounts.iter();
+            let accounts = stored.config.channel_accounts.iter();
             for (account, found) in accounts.filter(|(_, found)| !found.residency.is_anywhere()) {
                 let from = before.buckets.cell_of_region(&found.site);
                 let Some(from) = from.filter(|from| !self.is_routed_to(account, *from)) else {
@@ -164,11 +164,11 @@ impl ControlState {
                 }
             }
         }
-        let (cells, plans) = (&self.cells, &self.routing_configs);
+        let (cells, configs) = (&self.cells, &self.routing_configs);
         self.residual_accounts.retain(|cell, accounts| {
             accounts.retain(|account| {
-                let mut kept = plans.iter();
-                kept.any(|stored| stored.plan.channel_accounts.contains_key(account))
+                let mut stored_configs = configs.iter();
+                stored_configs.any(|stored| stored.config.channel_accounts.contains_key(account))
             });
             cells.contains_key(cell) && !accounts.is_empty()
         });
@@ -177,7 +177,7 @@ impl ControlState {
     /// Returns true if the account's conversations currently start in `cell`.
     fn is_routed_to(&self, account: &AccountId, cell: CellId) -> bool {
         let stored = self.routing_configs.last();
-        let found = stored.and_then(|stored| stored.plan.channel_accounts.get(account));
+        let found = stored.and_then(|stored| stored.config.channel_accounts.get(account));
         found.is_some_and(|found| self.buckets.cell_of_region(&found.site) == Some(cell))
     }
 
@@ -185,7 +185,7 @@ impl ControlState {
     /// has a voter at a site that their data residency forbids.
     pub fn accounts_without_home(&self) -> impl Iterator<Item = (&AccountId, &Residency)> {
         let accounts = self.routing_configs.last().into_iter();
-        let accounts = accounts.flat_map(|stored| &stored.plan.channel_accounts);
+        let accounts = accounts.flat_map(|stored| &stored.config.channel_accounts);
         let lost = accounts.filter(|(_, found)| {
             let cell = self
                 .cell_for(&found.site)

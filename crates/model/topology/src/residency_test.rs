@@ -10,7 +10,7 @@ use super::command::{
 };
 use super::home::HomeCellError;
 use super::placement::{desired_members, desired_placement, new_cell_members};
-use super::state_test::{ControlFixture, apply, request, site, staff};
+use super::state_test::{ControlFixture, apply, operator, request, site};
 use super::validate_test::small_config;
 use super::{ControlCommand, ControlRefusal, ControlState, SiteState};
 use types::ids::{AccountId, CellId, CustomerKey, NodeId, SiteId};
@@ -29,13 +29,13 @@ fn restriction() -> Residency {
 /// Returns a configuration whose only channel account belongs to site `fra` and whose data is
 /// restricted to the sites `dub`, `fra` and `muc`.
 fn restricted_config() -> RoutingConfig {
-    let mut plan = small_config();
-    let account = plan
+    let mut config = small_config();
+    let account = config
         .channel_accounts
         .get_mut(&web())
         .expect("the account exists");
     account.residency = restriction();
-    plan
+    config
 }
 
 /// Extends the cluster to five sites with one node each.
@@ -52,7 +52,7 @@ fn create(bench: &mut ControlFixture, home: &str) -> CellId {
     let members = new_cell_members(topology, &home).expect("there are enough sites");
     let created = bench.submit(ControlCommand::CreateCell(CreateCell {
         request_id: request(&format!("new-{id}")),
-        by: staff(),
+        by: operator(),
         name,
         home,
         members,
@@ -103,7 +103,7 @@ fn cell_stays_within_residency_when_most_allowed_sites_are_lost() {
     let decommission = |successor, id| {
         ControlCommand::RetireNode(DecommissionNode {
             request_id: request(id),
-            by: staff(),
+            by: operator(),
             node: muc,
             successor,
         })
@@ -124,7 +124,7 @@ fn cell_stays_within_residency_when_most_allowed_sites_are_lost() {
     assert_eq!(named, Err(outside.clone()));
     let assigned = bench.submit(ControlCommand::StageLayout(StageLayout {
         request_id: request("l1"),
-        by: staff(),
+        by: operator(),
         change: LayoutChange::Assign {
             cell: FIRST_CELL,
             sites: ["dub", "fra", "sha"].map(site).into(),
@@ -168,7 +168,7 @@ fn no_home_cell_while_successor_violates_residency() {
     assert_eq!(home(bench.control.state()), Ok(FIRST_CELL));
     let lost = bench.submit(ControlCommand::GiveUpCell(AbandonCell {
         request_id: request("g1"),
-        by: staff(),
+        by: operator(),
         cell: FIRST_CELL,
     }));
     lost.expect("another cell is running");
@@ -259,7 +259,7 @@ fn rtt_ms(to: &str, by: u8) -> u32 {
 
 /// Submits one command, derived from three random numbers.
 fn submit_random_command(bench: &mut ControlFixture, n: usize, (what, at, more): (u8, u8, u8)) {
-    let (id, by) = (request(&format!("q{n}")), staff());
+    let (id, by) = (request(&format!("q{n}")), operator());
     let name = site(SITES[usize::from(at) % SITES.len()]);
     let cell = CellId(1 + u32::from(more % 3));
     let topology = bench.control.state();

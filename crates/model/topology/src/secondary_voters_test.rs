@@ -8,7 +8,7 @@ use super::command::{
 };
 use super::placement::desired_voters;
 use super::reply::ControlReply;
-use super::state_test::{ControlFixture, request, site, staff};
+use super::state_test::{ControlFixture, operator, request, site};
 use super::{ControlCommand, ControlOutcome, ControlRefusal, SiteState};
 use types::ids::NodeId;
 
@@ -65,7 +65,7 @@ fn decommission(
 ) -> ControlReply {
     bench.submit(ControlCommand::RetireNode(DecommissionNode {
         request_id: request(&format!("r{node}")),
-        by: staff(),
+        by: operator(),
         node,
         successor,
     }))
@@ -120,7 +120,7 @@ fn secondary_vote_moves_away_from_drained_site() {
     bench.place(&[FRA, SHA, IAD, FRA_2, SHA_2]);
     let drain = ControlCommand::Drain(Drain {
         request_id: request("d1"),
-        by: staff(),
+        by: operator(),
         target: DrainTarget::Site(site("fra")),
         reason: "new disks".to_owned(),
         spread_ms: 0,
@@ -192,7 +192,7 @@ fn secondary_voter_cannot_be_removed_and_becomes_primary_after_forced_recovery()
     bench.place(&[FRA, SHA, IAD, FRA_2, SHA_2]);
     let removed = bench.submit(ControlCommand::RemoveNode(RemoveNode {
         request_id: request("r1"),
-        by: staff(),
+        by: operator(),
         node: SHA_2,
     }));
     let refusal = ControlRefusal::NodeInCell {
@@ -206,7 +206,7 @@ fn secondary_voter_cannot_be_removed_and_becomes_primary_after_forced_recovery()
         surviving_cells: [FIRST_CELL].into(),
     };
     bench
-        .submit(ControlCommand::Refound(force))
+        .submit(ControlCommand::ForceNewCluster(force))
         .expect("the node is a member");
     let cell = &bench.control.state().cells[&FIRST_CELL];
     assert_eq!(cell.members, BTreeMap::from([(site("sha"), SHA_2)]));

@@ -64,7 +64,7 @@ impl FailbackTimer {
         let after_ms = topology
             .routing_configs
             .last()
-            .map_or(0, |plan| plan.plan.policy.failback_ms);
+            .map_or(0, |stored| stored.config.policy.failback_ms);
         let waits = |site: &SiteRecord| {
             after_ms > 0
                 && site.state == SiteState::Up

@@ -188,10 +188,10 @@ fn automatic_failback_happens_only_if_configured() {
         "failback is manual by default"
     );
 
-    let mut plan = small_config();
-    plan.policy.failback_ms = 600_000;
+    let mut config = small_config();
+    config.policy.failback_ms = 600_000;
     bench
-        .submit(apply("failback", 0, plan))
+        .submit(apply("failback", 0, config))
         .expect("is applied");
     assert_eq!(failback.due(bench.control.state(), 90_000_000), []);
     assert_eq!(failback.due(bench.control.state(), 90_599_999), []);

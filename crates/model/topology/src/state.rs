@@ -177,7 +177,7 @@ pub struct StoredRoutingConfig {
     /// The operator who applied this version.
     pub by: StaffId,
     /// The routing configuration.
-    pub plan: Arc<RoutingConfig>,
+    pub config: Arc<RoutingConfig>,
 }
 
 /// The complete state of the control state machine, as stored in a snapshot.
@@ -313,7 +313,7 @@ impl ControlStateMachine {
         let stored = self.state.routing_configs.last()?;
         Some(VersionedRoutingConfig {
             version: stored.version,
-            plan: stored.plan.clone(),
+            config: stored.config.clone(),
         })
     }
 
@@ -350,7 +350,7 @@ impl ControlStateMachine {
     }
 
     fn evolve(&mut self, event: &ControlEvent) {
-        let parts = &mut self.state;
+        let control = &mut self.state;
         match event {
             ControlEvent::Bootstrapped {
                 cluster,
@@ -358,7 +358,7 @@ impl ControlStateMachine {
                 profile,
                 one_cell,
             } => {
-                parts.cluster = Some(ClusterRecord {
+                control.cluster = Some(ClusterRecord {
                     id: cluster.clone(),
                     name: name.clone(),
                     profile: *profile,
@@ -371,50 +371,50 @@ impl ControlStateMachine {
                 node,
                 decommissioning,
             } => {
-                if let Some(node) = parts.nodes.get_mut(node) {
+                if let Some(node) = control.nodes.get_mut(node) {
                     node.decommissioning = Some(decommissioning.clone());
                 }
             }
-            ControlEvent::HomeMoved { from, to } => parts.move_home(from, to),
+            ControlEvent::HomeMoved { from, to } => control.move_home(from, to),
             ControlEvent::NodeRemoved { node } => self.remove_node(*node),
             ControlEvent::CellCreated { id, cell } => self.create_cell(*id, cell),
             ControlEvent::CellPlaced(placed) => {
-                if let Some(cell) = parts.cells.get_mut(&placed.cell) {
+                if let Some(cell) = control.cells.get_mut(&placed.cell) {
                     cell.members.clone_from(&placed.members);
                     cell.secondary_voters.clone_from(&placed.secondary_voters);
                 }
             }
             ControlEvent::CellStarted { cell } => {
-                if let Some(cell) = parts.cells.get_mut(cell) {
+                if let Some(cell) = control.cells.get_mut(cell) {
                     cell.running = true;
                 }
-                parts.assign_successors();
+                control.assign_successors();
             }
             ControlEvent::CellAbandoned { cell, by } => {
-                parts.abandon_cells(&[*cell].into(), Some(by))
+                control.abandon_cells(&[*cell].into(), Some(by))
             }
             ControlEvent::NewClusterForced(forced) => self.force_new_cluster(forced),
-            ControlEvent::LayoutStaged(staged) => parts.layouts.stage(staged.as_ref()),
+            ControlEvent::LayoutStaged(staged) => control.layouts.stage(staged.as_ref()),
             ControlEvent::LayoutApplied(layout) => {
                 let sites = |cell: &CellRecord| cell.members.keys().cloned().collect();
-                let present = parts.cells.iter().map(|(id, cell)| (*id, sites(cell)));
-                parts.layouts.apply(layout, || present.collect());
+                let present = control.cells.iter().map(|(id, cell)| (*id, sites(cell)));
+                control.layouts.apply(layout, || present.collect());
             }
             ControlEvent::RoutingConfigApplied(stored) => self.apply_routing_config(stored),
-            ControlEvent::RegionMoved { region, cell } => parts.move_region(region, *cell),
-            ControlEvent::AgentsMoved(agents) => parts.move_agents(agents),
+            ControlEvent::RegionMoved { region, cell } => control.move_region(region, *cell),
+            ControlEvent::AgentsMoved(agents) => control.move_agents(agents),
             ControlEvent::SiteStateChanged { site, state } => self.set_site_state(site, *state),
             ControlEvent::NodeAbsenceChanged { node, absent } => {
                 self.set_node_absent(*node, *absent)
             }
             ControlEvent::SiteRttsRecorded { site, rtt_ms } => {
-                if let Some(site) = parts.sites.get_mut(site) {
+                if let Some(site) = control.sites.get_mut(site) {
                     site.rtt_ms.clone_from(rtt_ms);
                 }
             }
             ControlEvent::Drained { target, drained } => self.drain(target, drained.as_ref()),
             ControlEvent::RequestRecorded { scope, record } => {
-                let requests = parts.requests.entry(*scope).or_default();
+                let requests = control.requests.entry(*scope).or_default();
                 requests.insert(record.clone());
             }
         }
@@ -526,8 +526,8 @@ impl ControlStateMachine {
         }
     }
 
-    fn drain(&mut self, place: &DrainTarget, drained: Option<&DrainRecord>) {
-        match place {
+    fn drain(&mut self, target: &DrainTarget, drained: Option<&DrainRecord>) {
+        match target {
             DrainTarget::Node(node) => {
                 if let Some(node) = self.state.nodes.get_mut(node) {
                     node.drained = drained.cloned();

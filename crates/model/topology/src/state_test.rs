@@ -27,7 +27,7 @@ pub(super) fn request(text: &str) -> RequestId {
     RequestId::new(text).expect("well formed")
 }
 
-pub(super) fn staff() -> StaffId {
+pub(super) fn operator() -> StaffId {
     StaffId::new("op").expect("well formed")
 }
 
@@ -132,7 +132,7 @@ impl ControlFixture {
 }
 
 fn bootstrap(cluster: &str) -> ControlCommand {
-    ControlCommand::Found(BootstrapCluster {
+    ControlCommand::Bootstrap(BootstrapCluster {
         cluster: ClusterId::new(cluster).expect("well formed"),
         cluster_name: "demo".to_owned(),
         profile: TimingProfile::Lan,
@@ -164,7 +164,7 @@ fn join_of(id: &str, name: &str, at: &str) -> Join {
 fn remove(id: &str, node: u64) -> ControlCommand {
     ControlCommand::RemoveNode(RemoveNode {
         request_id: request(id),
-        by: staff(),
+        by: operator(),
         node: NodeId(node),
     })
 }
@@ -172,7 +172,7 @@ fn remove(id: &str, node: u64) -> ControlCommand {
 fn decommission(id: &str, node: u64, successor: Option<u64>) -> ControlCommand {
     ControlCommand::RetireNode(DecommissionNode {
         request_id: request(id),
-        by: staff(),
+        by: operator(),
         node: NodeId(node),
         successor: successor.map(NodeId),
     })
@@ -193,7 +193,7 @@ fn create_cell(id: &str, name: &str, members: BTreeMap<SiteId, NodeId>) -> Contr
         .unwrap_or_else(|| site("fra"));
     ControlCommand::CreateCell(CreateCell {
         request_id: request(id),
-        by: staff(),
+        by: operator(),
         name: name.to_owned(),
         home,
         members,
@@ -201,19 +201,19 @@ fn create_cell(id: &str, name: &str, members: BTreeMap<SiteId, NodeId>) -> Contr
 }
 
 fn apply_greeting(id: &str, expected: u64, greeting: &str) -> ControlCommand {
-    let mut plan = small_config();
-    for queue in plan.queues.values_mut() {
+    let mut config = small_config();
+    for queue in config.queues.values_mut() {
         queue.texts.greeting = greeting.into();
     }
-    apply(id, expected, plan)
+    apply(id, expected, config)
 }
 
-pub(super) fn apply(id: &str, expected: u64, plan: RoutingConfig) -> ControlCommand {
-    ControlCommand::ApplyPlan(ApplyRoutingConfig {
+pub(super) fn apply(id: &str, expected: u64, config: RoutingConfig) -> ControlCommand {
+    ControlCommand::ApplyRoutingConfig(ApplyRoutingConfig {
         request_id: request(id),
-        by: staff(),
+        by: operator(),
         expected: RoutingConfigVersion(expected),
-        plan: Arc::new(plan),
+        config: Arc::new(config),
     })
 }
 
@@ -610,18 +610,18 @@ fn last_sixteen_versions_are_retained_with_time_and_author() {
             .submit(apply_greeting(&format!("p{version}"), version, &greeting))
             .expect("is applied");
     }
-    let plans = &bench.control.state().routing_configs;
-    assert_eq!(plans.len(), CONFIG_VERSIONS_RETAINED);
+    let configs = &bench.control.state().routing_configs;
+    assert_eq!(configs.len(), CONFIG_VERSIONS_RETAINED);
     assert_eq!(
-        (plans[0].version, plans[15].version),
+        (configs[0].version, configs[15].version),
         (RoutingConfigVersion(5), RoutingConfigVersion(20))
     );
     assert_eq!(
-        (plans[15].wall_ms, &plans[15].by),
-        (1_700_000_020_000, &staff())
+        (configs[15].wall_ms, &configs[15].by),
+        (1_700_000_020_000, &operator())
     );
     assert_eq!(
-        bench.control.routing_config().map(|plan| plan.version),
+        bench.control.routing_config().map(|stored| stored.version),
         Some(RoutingConfigVersion(20))
     );
 }

@@ -350,15 +350,15 @@ pub enum ValidationProblem {
 
 /// Returns all validation errors, in the order of the file's sections. An empty result means that
 /// the configuration can be applied.
-pub fn validate(plan: &RoutingConfig) -> Vec<RoutingValidationError> {
+pub fn validate(config: &RoutingConfig) -> Vec<RoutingValidationError> {
     let mut errors = ErrorCollector::default();
-    timers::check_policy(plan, &mut errors);
-    agents::check(plan, &mut errors);
-    timers::check_channels(plan, &mut errors);
-    let reach = reachability::ReachableQueues::new(plan);
-    intake::check(plan, &reach, &mut errors);
-    residency::check(plan, &reach, &mut errors);
-    queues::check(plan, &reach, &mut errors);
+    timers::check_policy(config, &mut errors);
+    agents::check(config, &mut errors);
+    timers::check_channels(config, &mut errors);
+    let reach = reachability::ReachableQueues::new(config);
+    intake::check(config, &reach, &mut errors);
+    residency::check(config, &reach, &mut errors);
+    queues::check(config, &reach, &mut errors);
     errors.0
 }
 

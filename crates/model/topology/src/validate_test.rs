@@ -111,19 +111,20 @@ fn orders_queue() -> QueueConfig {
 
 /// Applies `change` to the small configuration and returns its validation errors as text.
 fn errors_after(change: impl FnOnce(&mut RoutingConfig)) -> Vec<String> {
-    let mut plan = small_config();
-    change(&mut plan);
-    validate(&plan).iter().map(ToString::to_string).collect()
+    let mut config = small_config();
+    change(&mut config);
+    validate(&config).iter().map(ToString::to_string).collect()
 }
 
-fn orders(plan: &mut RoutingConfig) -> &mut QueueConfig {
-    plan.queues
+fn orders(config: &mut RoutingConfig) -> &mut QueueConfig {
+    config
+        .queues
         .get_mut(&queue("orders"))
         .expect("the queue exists")
 }
 
-fn agent(plan: &mut RoutingConfig) -> &mut AgentProfile {
-    plan.agents.get_mut(&ana()).expect("the agent exists")
+fn agent(config: &mut RoutingConfig) -> &mut AgentProfile {
+    config.agents.get_mut(&ana()).expect("the agent exists")
 }
 
 #[test]
@@ -133,12 +134,12 @@ fn valid_config_has_no_errors() {
 
 #[test]
 fn queue_without_eligible_agent_reports_closest_match() {
-    let errors = errors_after(|plan| {
-        orders(plan).requires[1] = Requirement::Language(language("de"), Level(5))
+    let errors = errors_after(|config| {
+        orders(config).requires[1] = Requirement::Language(language("de"), Level(5))
     });
     assert_eq!(errors, Vec::<String>::new());
-    let errors = errors_after(|plan| {
-        orders(plan).requires[0] = Requirement::Skill(skill("orders"), Level(4))
+    let errors = errors_after(|config| {
+        orders(config).requires[0] = Requirement::Skill(skill("orders"), Level(4))
     });
     assert_eq!(
         errors,
@@ -151,10 +152,11 @@ fn queue_without_eligible_agent_reports_closest_match() {
 
 #[test]
 fn rejects_channel_cost_above_every_eligible_agents_capacity() {
-    let errors = errors_after(|plan| {
-        plan.channels
+    let errors = errors_after(|config| {
+        config
+            .channels
             .insert(ChannelId::new("voice").expect("well formed"), channel(100));
-        agent(plan).capacity = 50;
+        agent(config).capacity = 50;
         let account = ChannelAccountConfig {
             channel: ChannelId::new("voice").expect("well formed"),
             site: SiteId::new("fra").expect("well formed"),
@@ -162,7 +164,8 @@ fn rejects_channel_cost_above_every_eligible_agents_capacity() {
             boost_ms: 0,
             residency: Residency::default(),
         };
-        plan.channel_accounts
+        config
+            .channel_accounts
             .insert(AccountId::new("phone").expect("well formed"), account);
     });
     assert_eq!(
@@ -176,7 +179,7 @@ fn rejects_channel_cost_above_every_eligible_agents_capacity() {
 
 #[test]
 fn rejects_capacity_too_small_for_any_channel() {
-    let errors = errors_after(|plan| agent(plan).capacity = 24);
+    let errors = errors_after(|config| agent(config).capacity = 24);
     let expected = "agent.ana.capacity: a capacity of 24 units is too small for any channel; the lowest \
          channel cost is 25";
     assert_eq!(errors[0], expected);
@@ -184,10 +187,10 @@ fn rejects_capacity_too_small_for_any_channel() {
 
 #[test]
 fn rejects_unknown_names_with_suggestion() {
-    let mut plan = small_config();
-    agent(&mut plan).skills.insert(skill("ordres"), Level(1));
-    plan.intake[0].queue = queue("order");
-    let errors = validate(&plan);
+    let mut config = small_config();
+    agent(&mut config).skills.insert(skill("ordres"), Level(1));
+    config.intake[0].queue = queue("order");
+    let errors = validate(&config);
     let reported: Vec<_> = errors
         .iter()
         .map(|fault| (fault.to_string(), fault.suggestion.as_deref()))
@@ -210,8 +213,8 @@ fn rejects_unknown_names_with_suggestion() {
 #[test]
 fn every_reference_is_checked() {
     let nowhere = || SiteId::new("xyz").expect("well formed");
-    let account = |plan: &mut RoutingConfig, change: fn(&mut ChannelAccountConfig)| {
-        plan.channel_accounts.values_mut().for_each(change)
+    let account = |config: &mut RoutingConfig, change: fn(&mut ChannelAccountConfig)| {
+        config.channel_accounts.values_mut().for_each(change)
     };
     let at = |errors: Vec<String>| {
         errors
@@ -219,19 +222,19 @@ fn every_reference_is_checked() {
             .map(|fault| fault.split(':').next().unwrap_or("").to_owned())
     };
     assert_eq!(
-        at(errors_after(|plan| agent(plan).site = nowhere())).as_deref(),
+        at(errors_after(|config| agent(config).site = nowhere())).as_deref(),
         Some("agent.ana.site")
     );
-    let errors = errors_after(|plan| {
-        account(plan, |account| {
+    let errors = errors_after(|config| {
+        account(config, |account| {
             account.site = SiteId::new("x").expect("well formed")
         })
     });
     assert_eq!(at(errors).as_deref(), Some("channel_account.web-de.site"));
-    let errors = errors_after(|plan| account(plan, |account| account.queue = queue("nothing")));
+    let errors = errors_after(|config| account(config, |account| account.queue = queue("nothing")));
     assert_eq!(at(errors).as_deref(), Some("channel_account.web-de.queue"));
-    let errors = errors_after(|plan| {
-        account(plan, |account| {
+    let errors = errors_after(|config| {
+        account(config, |account| {
             account.channel = ChannelId::new("fax").expect("well formed")
         });
     });
@@ -239,10 +242,10 @@ fn every_reference_is_checked() {
         at(errors).as_deref(),
         Some("channel_account.web-de.channel")
     );
-    let errors = errors_after(|plan| plan.intake[0].language = Some(language("fr")));
+    let errors = errors_after(|config| config.intake[0].language = Some(language("fr")));
     assert_eq!(at(errors).as_deref(), Some("intake[0].language"));
-    let errors = errors_after(|plan| {
-        agent(plan)
+    let errors = errors_after(|config| {
+        agent(config)
             .count_max
             .insert(ChannelId::new("fax").expect("well formed"), 1);
     });
@@ -251,15 +254,15 @@ fn every_reference_is_checked() {
 
 #[test]
 fn rejects_level_outside_one_to_five() {
-    let errors = errors_after(|plan| {
-        agent(plan).languages.insert(language("de"), Level(6));
+    let errors = errors_after(|config| {
+        agent(config).languages.insert(language("de"), Level(6));
     });
     assert_eq!(
         errors,
         ["agent.ana.languages.de: level 6 is out of range (1 to 5)"]
     );
-    let errors = errors_after(|plan| {
-        orders(plan).requires[0] = Requirement::Skill(skill("orders"), Level(0))
+    let errors = errors_after(|config| {
+        orders(config).requires[0] = Requirement::Skill(skill("orders"), Level(0))
     });
     assert_eq!(
         errors,
@@ -269,8 +272,8 @@ fn rejects_level_outside_one_to_five() {
 
 #[test]
 fn rejects_duplicate_requirement() {
-    let errors = errors_after(|plan| {
-        orders(plan)
+    let errors = errors_after(|config| {
+        orders(config)
             .requires
             .insert(0, Requirement::Skill(skill("orders"), Level(1)));
     });
@@ -288,7 +291,7 @@ fn condition(source: &str) -> Requirement {
 fn rejects_unknown_names_in_conditions() {
     let errors = |source: &str| {
         let required = condition(source);
-        errors_after(|plan| orders(plan).requires.push(required))
+        errors_after(|config| orders(config).requires.push(required))
     };
     assert_eq!(errors("skill.orders >= 2 and site == \"fra\""), [""; 0]);
     assert_eq!(
@@ -316,7 +319,7 @@ fn overflow_steps_must_be_ordered_and_relax_requirements() {
         ],
     };
     let errors =
-        |overflow: Vec<OverflowStep>| errors_after(|plan| orders(plan).overflow = overflow);
+        |overflow: Vec<OverflowStep>| errors_after(|config| orders(config).overflow = overflow);
     assert_eq!(errors(vec![step(30_000, 1)]), [""; 0]);
     assert_eq!(
         errors(vec![step(30_000, 3)]),
@@ -340,12 +343,13 @@ fn overflow_steps_must_be_ordered_and_relax_requirements() {
 #[test]
 fn rejects_queue_without_catch_all_step_and_suggests_one() {
     let with_ben = |change: fn(&mut AgentProfile), overflow: Vec<OverflowStep>| {
-        errors_after(|plan| {
-            let mut ben = agent(plan).clone();
+        errors_after(|config| {
+            let mut ben = agent(config).clone();
             change(&mut ben);
-            plan.agents
+            config
+                .agents
                 .insert(AgentId::new("ben").expect("well formed"), ben);
-            orders(plan).overflow = overflow;
+            orders(config).overflow = overflow;
         })
     };
     let step = |after_ms, requires| OverflowStep {
@@ -381,13 +385,13 @@ fn rejects_queue_without_catch_all_step_and_suggests_one() {
 
 #[test]
 fn rejects_more_than_256_work_classes() {
-    let mut plan = small_config();
+    let mut config = small_config();
     for n in 0..256 {
         let name = format!("skill-{n}");
-        plan.skills.insert(skill(&name), name.clone());
-        agent(&mut plan).skills.insert(skill(&name), Level(5));
+        config.skills.insert(skill(&name), name.clone());
+        agent(&mut config).skills.insert(skill(&name), Level(5));
         let requires = vec![Requirement::Skill(skill(&name), Level(1))];
-        plan.queues.insert(
+        config.queues.insert(
             queue(&name),
             QueueConfig {
                 requires,
@@ -395,7 +399,7 @@ fn rejects_more_than_256_work_classes() {
             },
         );
     }
-    let problems: Vec<_> = validate(&plan)
+    let problems: Vec<_> = validate(&config)
         .into_iter()
         .map(|fault| fault.problem)
         .collect();
@@ -412,24 +416,24 @@ fn rejects_more_than_256_work_classes() {
 
 #[test]
 fn rejects_timers_out_of_range_or_order() {
-    let errors = errors_after(|plan| orders(plan).timers.offer_ms = 0);
+    let errors = errors_after(|config| orders(config).timers.offer_ms = 0);
     assert_eq!(
         errors,
         ["queue.orders.timers.offer: 0 ms is out of range (1 ms to 604800000 ms)"]
     );
-    let errors = errors_after(|plan| plan.policy.agent_suspect_timeout_ms = 5_000);
+    let errors = errors_after(|config| config.policy.agent_suspect_timeout_ms = 5_000);
     assert_eq!(
         errors,
         ["policy.agent_suspect_timeout: 5000 ms must be longer than heartbeat, which is 5000 ms"]
     );
-    let errors = errors_after(|plan| orders(plan).timers.first_reply_reclaim_ms = 60_000);
+    let errors = errors_after(|config| orders(config).timers.first_reply_reclaim_ms = 60_000);
     assert_eq!(
         errors,
         [
             "queue.orders.timers.first_reply_reclaim: 60000 ms must be longer than first_reply_warn, which is 60000 ms"
         ]
     );
-    let errors = errors_after(|plan| orders(plan).timers.agent_lost_ms = 10_000);
+    let errors = errors_after(|config| orders(config).timers.agent_lost_ms = 10_000);
     assert_eq!(
         errors,
         ["queue.orders.timers.agent_lost: 10000 ms is out of range (15000 ms to 120000 ms)"]
@@ -438,12 +442,12 @@ fn rejects_timers_out_of_range_or_order() {
 
 #[test]
 fn rejects_unreachable_rule() {
-    let errors = errors_after(|plan| {
+    let errors = errors_after(|config| {
         let rule = IntakeRule {
             topic: Some("refund".to_owned()),
-            ..plan.intake[0].clone()
+            ..config.intake[0].clone()
         };
-        plan.intake.push(rule);
+        config.intake.push(rule);
     });
     assert_eq!(
         errors,
@@ -453,16 +457,16 @@ fn rejects_unreachable_rule() {
 
 #[test]
 fn rejects_boost_that_no_queue_allows() {
-    let boosted = |plan: &mut RoutingConfig| {
-        plan.intake[0].boost_ms = 30_000;
-        for account in plan.channel_accounts.values_mut() {
+    let boosted = |config: &mut RoutingConfig| {
+        config.intake[0].boost_ms = 30_000;
+        for account in config.channel_accounts.values_mut() {
             account.boost_ms = 10_000;
         }
     };
     assert_eq!(errors_after(boosted), Vec::<String>::new());
-    let errors = errors_after(|plan| {
-        boosted(plan);
-        orders(plan).boost_max_ms = 0;
+    let errors = errors_after(|config| {
+        boosted(config);
+        orders(config).boost_max_ms = 0;
     });
     assert_eq!(
         errors,
@@ -476,7 +480,7 @@ fn rejects_boost_that_no_queue_allows() {
 
 #[test]
 fn rejects_boost_longer_than_a_day() {
-    let errors = errors_after(|plan| plan.intake[0].boost_ms = 86_400_001);
+    let errors = errors_after(|config| config.intake[0].boost_ms = 86_400_001);
     assert_eq!(
         errors,
         ["intake[0].boost: 86400001 ms is out of range (0 ms to 86400000 ms)"]
@@ -485,9 +489,9 @@ fn rejects_boost_longer_than_a_day() {
 
 #[test]
 fn rejects_channel_account_without_queue() {
-    let errors = errors_after(|plan| {
-        plan.intake.clear();
-        plan.queues.clear();
+    let errors = errors_after(|config| {
+        config.intake.clear();
+        config.queues.clear();
     });
     assert_eq!(
         errors,
@@ -499,18 +503,19 @@ fn rejects_channel_account_without_queue() {
 
 #[test]
 fn rejects_out_of_range_numbers_and_texts() {
-    let errors = errors_after(|plan| orders(plan).waiting_max = 0);
+    let errors = errors_after(|config| orders(config).waiting_max = 0);
     assert_eq!(
         errors,
         ["queue.orders.waiting_max: 0 is out of range (1 to 1000000)"]
     );
-    let errors = errors_after(|plan| orders(plan).texts.full = "x".repeat(4_097).into());
+    let errors = errors_after(|config| orders(config).texts.full = "x".repeat(4_097).into());
     assert_eq!(
         errors,
         ["queue.orders.texts.full: the text is 4097 bytes long; it must be 0 to 4096 bytes"]
     );
-    let errors = errors_after(|plan| {
-        plan.sites
+    let errors = errors_after(|config| {
+        config
+            .sites
             .values_mut()
             .for_each(|site| "Berlin".clone_into(&mut site.time_zone))
     });
@@ -522,14 +527,14 @@ fn rejects_out_of_range_numbers_and_texts() {
 
 #[test]
 fn requirement_set_counts_once_per_strategy() {
-    let mut plan = small_config();
+    let mut config = small_config();
     for n in 0..128 {
         let name = format!("skill-{n}");
-        plan.skills.insert(skill(&name), name.clone());
-        agent(&mut plan).skills.insert(skill(&name), Level(5));
+        config.skills.insert(skill(&name), name.clone());
+        agent(&mut config).skills.insert(skill(&name), Level(5));
         for strategy in [Strategy::LongestIdle, Strategy::LeastLoad] {
             let requires = vec![Requirement::Skill(skill(&name), Level(1))];
-            plan.queues.insert(
+            config.queues.insert(
                 queue(&format!("{name}-{strategy:?}").to_lowercase()),
                 QueueConfig {
                     requires,
@@ -539,7 +544,7 @@ fn requirement_set_counts_once_per_strategy() {
             );
         }
     }
-    let problems: Vec<_> = validate(&plan)
+    let problems: Vec<_> = validate(&config)
         .into_iter()
         .map(|fault| fault.problem)
         .collect();

@@ -28,17 +28,17 @@ impl ControlCommand {
         match self {
             // A node reports its upgrade with this command.
             Self::NodeAddress(_) => NO_VERSION,
-            Self::Found(_)
+            Self::Bootstrap(_)
             | Self::Join(_)
             | Self::RemoveNode(_)
             | Self::CreateCell(_)
             | Self::PlaceCell(_)
             | Self::CellRunning { .. }
-            | Self::ApplyPlan(_)
+            | Self::ApplyRoutingConfig(_)
             | Self::RetireNode(_)
             | Self::Drain(_)
             | Self::Resume(_)
-            | Self::Refound(_)
+            | Self::ForceNewCluster(_)
             | Self::StageLayout(_)
             | Self::ApplyLayout(_)
             | Self::MoveRegion { .. }

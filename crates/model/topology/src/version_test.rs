@@ -3,7 +3,7 @@
 use super::ControlCommand;
 use super::command::{AnnounceNode, ReplaceSite, TimingProfile};
 use super::state::{ControlState, DecommissionRecord};
-use super::state_test::{ControlFixture, request, site, staff};
+use super::state_test::{ControlFixture, operator, request, site};
 use super::version::UpgradeRequired;
 use types::ids::{MachineVersion, NodeId, NodeName};
 use types::version::{NEWEST_VERSION, NO_VERSION};
@@ -24,7 +24,7 @@ fn with_older(id: NodeId, known: MachineVersion) -> ControlState {
 fn replace() -> ControlCommand {
     ControlCommand::ReplaceSite(ReplaceSite {
         request_id: request("r1"),
-        by: staff(),
+        by: operator(),
         site: site("fra"),
         nodes: [FRA].into(),
         successor: site("sha"),
@@ -69,7 +69,7 @@ fn outdated_node_can_be_decommissioned_and_then_blocks_nothing() {
     assert_eq!(topology.check_version(&other), outdated("fra-n1"));
     let decommissioning = DecommissionRecord {
         wall_ms: 1,
-        by: staff(),
+        by: operator(),
         successor: None,
     };
     topology

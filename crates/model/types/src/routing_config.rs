@@ -461,7 +461,7 @@ pub struct VersionedRoutingConfig {
     /// The version number, which only increases.
     pub version: RoutingConfigVersion,
     /// The routing configuration.
-    pub plan: std::sync::Arc<RoutingConfig>,
+    pub config: std::sync::Arc<RoutingConfig>,
 }
 
 impl IntakeRule {

@@ -252,7 +252,7 @@ impl CellArchive {
             .node_archive
             .store
             .evicted_upto(self.shared.cell.0);
-        kept(self.archive_record().ranges, dropped_upto)
+        retained(self.archive_record().ranges, dropped_upto)
     }
 
     /// Returns true if this node must still store this range of archived conversations. During a
@@ -297,7 +297,7 @@ impl CellArchive {
 }
 
 /// Filters out the ranges that were partly or fully dropped for lack of space.
-fn kept(mut ranges: Vec<ArchivedRange>, dropped_upto: u64) -> Vec<ArchivedRange> {
+fn retained(mut ranges: Vec<ArchivedRange>, dropped_upto: u64) -> Vec<ArchivedRange> {
     ranges.retain(|range| is_retained(range, dropped_upto));
     ranges
 }
@@ -315,7 +315,7 @@ mod tests {
     #[test]
     fn partly_dropped_range_is_not_fetched_again() {
         let begins = |dropped_upto| {
-            let ranges = kept([0, 10, 20].map(test_range).to_vec(), dropped_upto);
+            let ranges = retained([0, 10, 20].map(test_range).to_vec(), dropped_upto);
             let begins: Vec<u64> = ranges.iter().map(|range| range.after.0).collect();
             begins
         };

@@ -76,7 +76,7 @@ fn stored_after(
 
 /// Computes which archived conversations to keep for a cell that this node has left, given what
 /// each current member reports that it stores.
-fn kept(cell: u32, reports: Vec<Option<StoredExtent>>) -> CellRetention {
+fn cell_retention(cell: u32, reports: Vec<Option<StoredExtent>>) -> CellRetention {
     let all = CellRetention {
         cell,
         ..CellRetention::default()
@@ -155,11 +155,11 @@ impl NodeArchive {
         }
         let newest = self.store.max_sealed(id).filter(|_| cell.running);
         let Some(upto) = newest else {
-            return Some(kept(id, Vec::new()));
+            return Some(cell_retention(id, Vec::new()));
         };
         let members = cell.voters();
         let pending = members.map(|member| self.fetch_stored_extent(member.0, id, upto));
-        Some(kept(id, join_all(pending).await))
+        Some(cell_retention(id, join_all(pending).await))
     }
 
     async fn fetch_stored_extent(&self, node: u64, cell: u32, upto: u64) -> Option<StoredExtent> {
@@ -197,20 +197,20 @@ mod tests {
 
     #[test]
     fn copy_is_deleted_once_a_majority_stores_all_retained_ranges() {
-        let gone = kept(1, vec![held(10), held(10), held(30)]);
+        let gone = cell_retention(1, vec![held(10), held(10), held(30)]);
         assert_eq!((gone.expired_upto, gone.replicated_after), (u64::MAX, None));
     }
 
     #[test]
     fn only_ranges_dropped_by_a_majority_are_kept() {
-        let some = kept(1, vec![held(30), held(10), held(20)]);
+        let some = cell_retention(1, vec![held(30), held(10), held(20)]);
         assert_eq!((some.expired_upto, some.replicated_after), (10, Some(20)));
     }
 
     #[test]
     fn nothing_is_deleted_without_reports_from_all_members() {
         for reports in [vec![held(10), None, held(10)], Vec::new()] {
-            assert!(!kept(1, reports).allows_deletion());
+            assert!(!cell_retention(1, reports).allows_deletion());
         }
     }
 }

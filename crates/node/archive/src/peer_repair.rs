@@ -81,21 +81,21 @@ impl DiffBuilder {
     }
 
     /// Processes the next record from one side, or from both if they have the same position.
-    fn step(&mut self, theirs: Option<(SealPosition, Hash16)>, ours: Option<RecordHash>) {
-        if let Some((at, hash)) = theirs {
+    fn step(&mut self, remote: Option<(SealPosition, Hash16)>, local: Option<RecordHash>) {
+        if let Some((at, hash)) = remote {
             self.digest = chain_step(self.digest, hash);
             self.count += 1;
-            if ours.and_then(|ours| ours.hash) != Some(hash) {
+            if local.and_then(|local| local.hash) != Some(hash) {
                 self.want(at, hash);
             }
         }
         // A damaged record needs no discard, because appending the correct one replaces it.
-        let differs = |ours: &RecordHash| match theirs {
-            Some((_, hash)) => ours.hash.is_some_and(|own| own != hash),
+        let differs = |local: &RecordHash| match remote {
+            Some((_, hash)) => local.hash.is_some_and(|own| own != hash),
             None => true,
         };
-        match ours.filter(differs) {
-            Some(ours) => self.mark_surplus(ours.at),
+        match local.filter(differs) {
+            Some(local) => self.mark_surplus(local.at),
             None => self.in_surplus = false,
         }
     }
@@ -185,32 +185,32 @@ impl CellArchive {
         let before = self.shared.verified.lock().verified_prefix(range);
         let mut builder = DiffBuilder::new(before);
         let begin = Some(SealPosition::last_of(before.upto));
-        let (mut theirs, mut their_next) = (VecDeque::new(), begin);
-        let (mut ours, mut our_next) = (VecDeque::new(), begin);
+        let (mut remote, mut their_next) = (VecDeque::new(), begin);
+        let (mut local, mut our_next) = (VecDeque::new(), begin);
         loop {
-            while let Some(after) = their_next.filter(|_| theirs.is_empty()) {
+            while let Some(after) = their_next.filter(|_| remote.is_empty()) {
                 let page = self.peer_hashes(range, peer, after).await?.hashes;
                 if page.hashes.iter().any(|hashed| hashed.hash.is_none()) {
                     return Err("the peer's copy of the range is also damaged".to_owned());
                 }
                 their_next = page.next;
-                theirs.extend(page.hashes);
+                remote.extend(page.hashes);
             }
-            while let Some(after) = our_next.filter(|_| ours.is_empty()) {
+            while let Some(after) = our_next.filter(|_| local.is_empty()) {
                 let page = self.local_hashes(range, after).await?;
                 our_next = page.next;
-                ours.extend(page.hashes);
+                local.extend(page.hashes);
             }
             let (their, our): (Option<&RecordHash>, Option<&RecordHash>) =
-                (theirs.front(), ours.front());
+                (remote.front(), local.front());
             let order = match (their, our) {
                 (None, None) => break,
                 (Some(their), Some(our)) => their.at.cmp(&our.at),
                 (Some(_), None) => std::cmp::Ordering::Less,
                 (None, Some(_)) => std::cmp::Ordering::Greater,
             };
-            let their = theirs.pop_front_if(|_| order.is_le());
-            let our = ours.pop_front_if(|_| order.is_ge());
+            let their = remote.pop_front_if(|_| order.is_le());
+            let our = local.pop_front_if(|_| order.is_ge());
             builder.step(their.and_then(|their| Some((their.at, their.hash?))), our);
             if builder.count > range.count {
                 break;
@@ -305,10 +305,10 @@ impl CellArchive {
         let Some(page) = answer else {
             return Err("the peer did not respond".to_owned());
         };
-        let ours = |record: &ArchiveRecord| record.cell == self.shared.cell.0;
+        let local = |record: &ArchiveRecord| record.cell == self.shared.cell.0;
         let records: Option<Vec<ArchiveRecord>> =
             page.records.into_iter().map(decode_record).collect();
-        let records = records.filter(|records| records.iter().all(ours));
+        let records = records.filter(|records| records.iter().all(local));
         records.ok_or_else(|| "the peer sent an invalid record or one from another cell".to_owned())
     }
 }
@@ -324,24 +324,24 @@ mod tests {
         }
     }
 
-    fn ours(sealed: u64, hash: Option<u8>) -> Option<RecordHash> {
+    fn local(sealed: u64, hash: Option<u8>) -> Option<RecordHash> {
         Some(RecordHash {
             at: at(sealed),
             hash: hash.map(|byte| [byte; 16]),
         })
     }
 
-    fn theirs(sealed: u64, hash: u8) -> Option<(SealPosition, Hash16)> {
+    fn remote(sealed: u64, hash: u8) -> Option<(SealPosition, Hash16)> {
         Some((at(sealed), [hash; 16]))
     }
 
     #[test]
     fn missing_and_damaged_records_are_fetched_and_conflicting_ones_discarded() {
         let mut builder = DiffBuilder::new(VerifiedPrefix::empty(0));
-        builder.step(theirs(1, 1), ours(1, Some(1)));
-        builder.step(theirs(2, 2), None);
-        builder.step(theirs(3, 3), ours(3, None));
-        builder.step(theirs(4, 4), ours(4, Some(9)));
+        builder.step(remote(1, 1), local(1, Some(1)));
+        builder.step(remote(2, 2), None);
+        builder.step(remote(3, 3), local(3, None));
+        builder.step(remote(4, 4), local(4, Some(9)));
         let wanted: Vec<u64> = builder.diff.wanted.keys().map(|at| at.sealed).collect();
         assert_eq!(wanted, [2, 3, 4]);
         assert_eq!(builder.diff.surplus, [(at(4), at(4))]);
@@ -356,10 +356,10 @@ mod tests {
     #[test]
     fn adjacent_surplus_records_form_one_run() {
         let mut builder = DiffBuilder::new(VerifiedPrefix::empty(0));
-        builder.step(None, ours(1, Some(1)));
-        builder.step(theirs(2, 2), ours(2, Some(9)));
-        builder.step(theirs(3, 3), ours(3, Some(3)));
-        builder.step(None, ours(4, None));
+        builder.step(None, local(1, Some(1)));
+        builder.step(remote(2, 2), local(2, Some(9)));
+        builder.step(remote(3, 3), local(3, Some(3)));
+        builder.step(None, local(4, None));
         assert_eq!(builder.diff.surplus, [(at(1), at(2)), (at(4), at(4))]);
     }
 }

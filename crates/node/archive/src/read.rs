@@ -57,11 +57,11 @@ impl CellArchive {
         let is_verified = self.shared.view.with(|cell, _| {
             let record = &cell.state().meta().archive;
             let checked = self.shared.verified.lock();
-            let mut kept = record
+            let mut stored = record
                 .ranges
                 .iter()
                 .filter(|range| is_retained(range, dropped_upto));
-            upto <= record.upto.0 && kept.all(|range| checked.is_present(range))
+            upto <= record.upto.0 && stored.all(|range| checked.is_present(range))
         });
         ArchiveCoverage {
             complete: is_verified && !self.is_halted(),

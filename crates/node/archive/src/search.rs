@@ -72,9 +72,9 @@ impl SearchPage {
         let mut bytes: usize = self.records.iter().map(Bytes::len).sum();
         let mut found = found.into_iter().peekable();
         let mut records = Vec::new();
-        let places = self.records.len();
+        let record_count = self.records.len();
         let rest = self.records.into_iter().map(Some).chain([None]);
-        for (cursor, record) in (0..=places).zip(rest) {
+        for (cursor, record) in (0..=record_count).zip(rest) {
             while let Some((which, other)) =
                 found.next_if(|(lost, _)| lost.preceding_records <= cursor)
             {

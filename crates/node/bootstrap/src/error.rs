@@ -52,7 +52,7 @@ pub enum NodeError {
     },
     /// The configuration does not match the node identity stored in the data directory.
     #[error(
-        "{key} is \"{configured}\" in the configuration but \"{kept}\" in data directory {dir}; \
+        "{key} is \"{configured}\" in the configuration but \"{stored}\" in data directory {dir}; \
          a data directory belongs to one node, so correct the setting or use a different \
          directory"
     )]
@@ -62,7 +62,7 @@ pub enum NodeError {
         /// The value in the configuration.
         configured: String,
         /// The value stored in the data directory.
-        kept: String,
+        stored: String,
         /// The path of the data directory.
         dir: String,
     },

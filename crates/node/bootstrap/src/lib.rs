@@ -64,8 +64,9 @@ pub async fn init(
     if !problems.is_empty() {
         return Err(NodeError::Config(problems));
     }
-    let floor = options.routing_config.unwrap_or_default();
-    control_plane::handler::validate_routing_config(&floor).map_err(NodeError::RoutingConfig)?;
+    let routing_config = options.routing_config.unwrap_or_default();
+    control_plane::handler::validate_routing_config(&routing_config)
+        .map_err(NodeError::RoutingConfig)?;
     let dir = config.node.data_dir.clone();
     let mut data = DataDir::open(env, Path::new(&dir)).await?;
     if let Some(identity) = data.identity() {
@@ -74,7 +75,7 @@ pub async fn init(
     }
     let spec = BootstrapSpec {
         cluster_name: config.cluster.name.clone(),
-        floor,
+        floor: routing_config,
         one_cell: options.one_cell,
     };
     spec.store(env, data.path())
@@ -119,7 +120,7 @@ pub fn check_identity(config: &Config, identity: &NodeIdentity) -> Result<(), No
             return Err(NodeError::IdentityMismatch {
                 key,
                 configured: configured.clone(),
-                kept: stored.clone(),
+                stored: stored.clone(),
                 dir,
             });
         }

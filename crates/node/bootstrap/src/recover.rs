@@ -66,13 +66,13 @@ pub enum RecoverError {
     Verify(#[from] VerifyError),
     /// A replica failed verification.
     #[error(
-        "{group} failed verification {breach}; try recovering from another node, which may have an intact copy"
+        "{group} failed verification {violation}; try recovering from another node, which may have an intact copy"
     )]
     VerificationFailed {
         /// The group name: `control` or the name of a cell.
         group: String,
         /// The violation and its location.
-        breach: String,
+        violation: String,
     },
     /// The node has no replica of any cell.
     #[error(
@@ -142,19 +142,19 @@ async fn rewrite_groups(
     env: &Env,
 ) -> Result<String, RecoverError> {
     verified.check_log(wal)?;
-    let local_member = member(verified.parts, verified.node).ok_or(RecoverError::NoCluster)?;
+    let local_member = member(verified.state, verified.node).ok_or(RecoverError::NoCluster)?;
     // Change the cluster ID first, so that the old peers are refused. If recovery is interrupted
     // after this, the node has no quorum and can do no harm.
     let identity = data.replace_cluster_id(&env.random.uuid()).await?;
-    let refound = ForceNewCluster {
+    let force = ForceNewCluster {
         cluster: ClusterId::new(&identity.cluster_id).map_err(std::io::Error::other)?,
         node: verified.node,
         surviving_cells: verified.surviving_cells(),
     };
     let entry = ControlEntry {
-        at: verified.parts.now,
+        at: verified.state.now,
         wall_ms: env.clock.now_ms(),
-        command: ControlCommand::Refound(refound),
+        command: ControlCommand::ForceNewCluster(force),
     };
     let entry = codec::control::encode_entry(&entry);
     write_membership(wal, (verified.node.0, local_member), entry).await?;
@@ -165,7 +165,7 @@ async fn rewrite_groups(
 struct VerifiedDirectory<'a> {
     name: String,
     node: NodeId,
-    parts: &'a ControlState,
+    state: &'a ControlState,
     groups: &'a [VerifyReport],
     /// The cells in which this node has no voting replica.
     lost: BTreeSet<CellId>,
@@ -176,8 +176,8 @@ impl<'a> VerifiedDirectory<'a> {
         let identity = data.identity().ok_or(RecoverError::NoCluster)?;
         let node = NodeId(identity.node_id);
         let control = report.control.as_ref().ok_or(RecoverError::NoCluster)?;
-        let parts = control.state();
-        if parts.cluster.is_none() {
+        let state = control.state();
+        if state.cluster.is_none() {
             return Err(RecoverError::NoCluster);
         }
         // Data from a cell that this node had left or was still joining is incomplete and does not
@@ -185,15 +185,15 @@ impl<'a> VerifiedDirectory<'a> {
         let has = |id: CellId, cell: &CellRecord| {
             cell.is_voter(node) && report.groups.iter().any(|found| found.group == id.0)
         };
-        let lost = parts.cells.iter().filter(|(id, cell)| !has(**id, cell));
+        let lost = state.cells.iter().filter(|(id, cell)| !has(**id, cell));
         let lost: BTreeSet<CellId> = lost.map(|(id, _)| *id).collect();
-        if lost.len() == parts.cells.len() {
+        if lost.len() == state.cells.len() {
             return Err(RecoverError::NoCell);
         }
         let verified = Self {
             name: identity.node_name.clone(),
             node,
-            parts,
+            state,
             groups: &report.groups,
             lost,
         };
@@ -201,9 +201,9 @@ impl<'a> VerifiedDirectory<'a> {
             .surviving_groups()
             .find_map(|found| Some((found, found.violation.as_ref()?)));
         match broken {
-            Some((found, breach)) => Err(RecoverError::VerificationFailed {
+            Some((found, violation)) => Err(RecoverError::VerificationFailed {
                 group: verified.name_of(found),
-                breach: breach.to_string(),
+                violation: violation.to_string(),
             }),
             None => Ok(verified),
         }
@@ -216,14 +216,14 @@ impl<'a> VerifiedDirectory<'a> {
     }
 
     fn surviving_cells(&self) -> BTreeSet<CellId> {
-        let all = self.parts.cells.keys().copied();
+        let all = self.state.cells.keys().copied();
         all.filter(|cell| !self.lost.contains(cell)).collect()
     }
 
     fn name_of(&self, found: &VerifyReport) -> String {
         match found.group {
             CONTROL_GROUP => CONTROL_NAME.to_owned(),
-            cell => self.parts.cell_name(CellId(cell)),
+            cell => self.state.cell_name(CellId(cell)),
         }
     }
 
@@ -253,7 +253,7 @@ impl<'a> VerifiedDirectory<'a> {
             lost_cells: self
                 .lost
                 .iter()
-                .map(|cell| self.parts.cell_name(*cell))
+                .map(|cell| self.state.cell_name(*cell))
                 .collect(),
         }
     }

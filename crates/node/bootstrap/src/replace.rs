@@ -207,8 +207,8 @@ async fn save_peer_addresses(
     let mut stored = String::new();
     loop {
         let peers = {
-            let parts = control.latest_and_mark_seen();
-            let others = parts.member_nodes().filter(|(id, _)| id.0 != local);
+            let state = control.latest_and_mark_seen();
+            let others = state.member_nodes().filter(|(id, _)| id.0 != local);
             let others = others.map(|(_, node)| node.addresses.peer.as_str());
             others.collect::<Vec<_>>().join("\n")
         };
@@ -242,9 +242,9 @@ async fn remove_former_identity(
             return;
         }
     };
-    let removal_state = |parts: &ControlState| {
+    let removal_state = |state: &ControlState| {
         let stays = |id| {
-            parts
+            state
                 .nodes
                 .get(&NodeId(id))
                 .is_some_and(NodeRecord::is_active)
@@ -293,7 +293,7 @@ async fn remove_unused_replacement(
             return;
         }
     };
-    let removal_state = |parts: &ControlState| match node_created_by(parts, &join_attempt) {
+    let removal_state = |state: &ControlState| match node_created_by(state, &join_attempt) {
         // Keep the request ID until the removal is complete, because until then the same request
         // would return the same node.
         Some((_, node)) if node.removed_wall_ms.is_some() => RemovalState::Removed,
@@ -366,12 +366,12 @@ async fn request_until_removed(
 
 /// Finds the node that was created by the given join request.
 fn node_created_by<'a>(
-    parts: &'a ControlState,
+    state: &'a ControlState,
     request: &str,
 ) -> Option<(&'a NodeId, &'a NodeRecord)> {
     let request = RequestId::new(request).ok()?;
     let is_it = |node: &NodeRecord| node.request_id.as_ref() == Some(&request);
-    parts.nodes.iter().find(|(_, node)| is_it(node))
+    state.nodes.iter().find(|(_, node)| is_it(node))
 }
 
 /// Sends one node removal request to the control group.

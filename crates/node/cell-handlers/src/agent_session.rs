@@ -64,7 +64,7 @@ pub(super) async fn log_in(
         let state = cell.state();
         let heartbeat_ms = state
             .routing_config()
-            .map_or(5_000, |plan| plan.policy.heartbeat_ms);
+            .map_or(5_000, |config| config.policy.heartbeat_ms);
         let summary = convert::agent_summary(StateAt::at_last_entry(state), &agent);
         (summary, heartbeat_ms)
     });
@@ -308,14 +308,14 @@ impl AgentSessionStream {
     ) -> Self {
         let view = leader.handle.view();
         let ids = view.with(|cell, _| session_view.conversation_ids(cell.state()));
-        let parts = [SnapshotSection::Assigned, SnapshotSection::Offered]
+        let sections = [SnapshotSection::Assigned, SnapshotSection::Offered]
             .map(|part| ids.iter().map(move |id| (part, *id)));
         Self {
             identity,
             edge,
             session_view,
             leader: leader.clone(),
-            snapshot: parts.into_iter().flatten().collect(),
+            snapshot: sections.into_iter().flatten().collect(),
             ready: false,
             subscription,
             logging_out: false,
@@ -365,8 +365,8 @@ fn check_transfer_hours(
     request: &Request,
     command: Option<Command>,
 ) -> Result<Option<Command>, Refusal> {
-    if let (Some(command), Request::Transfer(act)) = (&command, request) {
-        leader.check_queue_open(command, act.wait)?;
+    if let (Some(command), Request::Transfer(action)) = (&command, request) {
+        leader.check_queue_open(command, action.wait)?;
     }
     Ok(command)
 }

@@ -74,8 +74,8 @@ async fn agent_accepts_offer_replies_and_closes() {
 
 #[tokio::test(start_paused = true)]
 async fn transferred_conversation_stays_in_wrap_up_without_later_messages() {
-    let node = TestCell::start_with(|plan| {
-        for queue in plan.queues.values_mut() {
+    let node = TestCell::start_with(|config| {
+        for queue in config.queues.values_mut() {
             queue.wrap_up = WrapUpMode::Mandatory;
         }
     })
@@ -285,8 +285,8 @@ fn close(request_id: &str, id: &str, owner_epoch: u64, wrap_up: bool) -> Action 
     })
 }
 
-fn wrap_up_on_request(plan: &mut RoutingConfig) {
-    for queue in plan.queues.values_mut() {
+fn wrap_up_on_request(config: &mut RoutingConfig) {
+    for queue in config.queues.values_mut() {
         queue.wrap_up = WrapUpMode::OnRequest;
     }
 }

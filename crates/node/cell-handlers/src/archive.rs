@@ -89,8 +89,8 @@ impl LeaderHandler {
                 value: value.trim().into(),
             };
             self.handle.view().with(|cell, _| {
-                let plan = cell.state().routing_config()?;
-                plan.normalize_attribute(&mut attribute);
+                let config = cell.state().routing_config()?;
+                config.normalize_attribute(&mut attribute);
                 Some(format!("{}={}", attribute.name, attribute.value))
             })
         };

@@ -161,8 +161,8 @@ impl LeaderHandler {
             ..convert::open(request, site)?
         };
         self.handle.view().with(|cell, _| {
-            if let Some(plan) = cell.state().routing_config() {
-                convert::normalize_attributes(&mut open, plan);
+            if let Some(config) = cell.state().routing_config() {
+                convert::normalize_attributes(&mut open, config);
             }
         });
         let is_admitted = self.handle.allows_open(&open) && self.serves_customer(&open);
@@ -252,8 +252,8 @@ impl LeaderHandler {
                     log_in: Some(log_in),
                 })
             }
-            Some(act) => Ok(AgentActionResponse {
-                done: Some(agent_session::unary(self, act, NodeId(call.edge)).await?),
+            Some(agent_action) => Ok(AgentActionResponse {
+                done: Some(agent_session::unary(self, agent_action, NodeId(call.edge)).await?),
                 log_in: None,
             }),
             None => Err(internal("the forwarded agent request has no action")),

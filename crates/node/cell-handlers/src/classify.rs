@@ -50,17 +50,17 @@ impl LeaderHandler {
 
     /// Compiles the queue selection (intake) rules, and starts training the model that predicts a
     /// message's intent in the background.
-    fn compile_classifier(&self, plan: &Arc<RoutingConfig>) -> SharedClassifier {
-        let reader = intake_rules::compile(plan);
+    fn compile_classifier(&self, config: &Arc<RoutingConfig>) -> SharedClassifier {
+        let reader = intake_rules::compile(config);
         if let Err(error) = &reader {
             tracing::warn!(%error, "failed to compile the intake rules; rules that depend on message text will not match");
         }
         let (reader, intents) = (reader.ok()??, OnceLock::new());
         let classifier = Arc::new(IntakeClassifier { reader, intents });
-        let (plan, training) = (plan.clone(), classifier.clone());
+        let (config, training) = (config.clone(), classifier.clone());
         let env = self.handle.env();
         let training = env.compute.run(move || {
-            if let Some(intents) = intake_rules::train_intents(&plan) {
+            if let Some(intents) = intake_rules::train_intents(&config) {
                 let _ = training.intents.set(intents);
             }
         });

@@ -25,14 +25,14 @@ impl<T: Clone> ConfigCache<T> {
         state: &State,
         make: impl FnOnce(&Arc<RoutingConfig>) -> T,
     ) -> Option<T> {
-        let (plan, version) = (state.routing_config()?, state.meta().config_version);
+        let (config, version) = (state.routing_config()?, state.meta().config_version);
         let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((cached_version, value)) = &*cached
             && *cached_version == version
         {
             return Some(value.clone());
         }
-        let value = make(plan);
+        let value = make(config);
         *cached = Some((version, value.clone()));
         Some(value)
     }

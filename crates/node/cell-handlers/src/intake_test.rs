@@ -20,10 +20,10 @@ use super::test_clients::{open_conversation, send_unary};
 
 /// Adds a `refunds` queue, and rules that route a first message to it by keyword or by predicted
 /// intent.
-fn refunds(plan: &mut RoutingConfig) {
-    let help = plan.queues.values().next().expect("exists").clone();
+fn refunds(config: &mut RoutingConfig) {
+    let help = config.queues.values().next().expect("exists").clone();
     let refunds: types::ids::QueueId = "refunds".parse().expect("valid name");
-    plan.queues.insert(refunds.clone(), help);
+    config.queues.insert(refunds.clone(), help);
     let rule = |keywords: &[&str], intents: &[&str]| {
         let intents = intents.iter().map(|name| name.parse().expect("valid name"));
         let words = IntakeCriteria {
@@ -37,7 +37,7 @@ fn refunds(plan: &mut RoutingConfig) {
             ..IntakeRule::catch_all(refunds.clone())
         }
     };
-    plan.intake = vec![rule(&["refund*", "退款"], &[]), rule(&[], &["refund"])];
+    config.intake = vec![rule(&["refund*", "退款"], &[]), rule(&[], &["refund"])];
     for (intent, phrases) in [
         (
             "refund",
@@ -57,7 +57,8 @@ fn refunds(plan: &mut RoutingConfig) {
         ),
     ] {
         let phrases = phrases.map(str::to_owned).to_vec();
-        plan.intents
+        config
+            .intents
             .insert(intent.parse().expect("valid name"), phrases);
     }
 }
@@ -113,21 +114,21 @@ async fn first_message_reclassifies_conversation_opened_without_one() {
 }
 
 /// Declares a `level` customer attribute.
-fn levels(plan: &mut RoutingConfig) {
+fn levels(config: &mut RoutingConfig) {
     let levels = AttributeConfig::Listed(vec!["gold".into(), "silver".into()]);
     let level = "level".parse().expect("valid name");
-    plan.attributes.insert(level, levels);
+    config.attributes.insert(level, levels);
 }
 
 #[tokio::test(start_paused = true)]
 async fn attributes_and_history_select_the_queue() {
-    let node = TestCell::start_with(|plan| {
-        levels(plan);
-        let help = plan.queues.values().next().expect("exists").clone();
+    let node = TestCell::start_with(|config| {
+        levels(config);
+        let help = config.queues.values().next().expect("exists").clone();
         let mut to = |queue: &str, words: IntakeCriteria| {
             let queue: types::ids::QueueId = queue.parse().expect("valid name");
-            plan.queues.insert(queue.clone(), help.clone());
-            plan.intake.push(IntakeRule {
+            config.queues.insert(queue.clone(), help.clone());
+            config.intake.push(IntakeRule {
                 criteria: Some(Box::new(words)),
                 ..IntakeRule::catch_all(queue)
             });
@@ -188,13 +189,15 @@ async fn attributes_and_history_select_the_queue() {
 
 #[tokio::test(start_paused = true)]
 async fn closed_queue_shows_opening_time_in_customers_time_zone() {
-    let node = TestCell::start_with(|plan| {
+    let node = TestCell::start_with(|config| {
         let hours = HoursConfig {
             time_zone: "Asia/Shanghai".into(),
             open: vec!["daily 09:00-18:00".into()],
         };
-        plan.hours.insert("day".parse().expect("valid name"), hours);
-        let queue = plan.queues.values_mut().next().expect("exists");
+        config
+            .hours
+            .insert("day".parse().expect("valid name"), hours);
+        let queue = config.queues.values_mut().next().expect("exists");
         queue.hours = Some("day".parse().expect("valid name"));
         queue.texts.closed = "Back at {opens}".into();
     })
@@ -225,13 +228,15 @@ async fn closed_queue_shows_opening_time_in_customers_time_zone() {
 
 #[tokio::test(start_paused = true)]
 async fn skewed_leader_clock_does_not_close_the_queue() {
-    let mut node = TestCell::start_with(|plan| {
+    let mut node = TestCell::start_with(|config| {
         let hours = HoursConfig {
             time_zone: "Asia/Shanghai".into(),
             open: vec!["daily 09:00-18:00".into()],
         };
-        plan.hours.insert("day".parse().expect("valid name"), hours);
-        let queue = plan.queues.values_mut().next().expect("exists");
+        config
+            .hours
+            .insert("day".parse().expect("valid name"), hours);
+        let queue = config.queues.values_mut().next().expect("exists");
         queue.hours = Some("day".parse().expect("valid name"));
     })
     .await;
@@ -357,14 +362,14 @@ async fn attributes_are_visible_to_hook_and_supervisors_but_not_customer() {
 #[tokio::test(start_paused = true)]
 async fn attributes_are_stored_in_their_declared_spelling() {
     use types::routing_config::AttributeType::{Flag, Number, Text};
-    let node = TestCell::start_with(|plan: &mut RoutingConfig| {
+    let node = TestCell::start_with(|config: &mut RoutingConfig| {
         let declared = [
             ("level", AttributeConfig::Listed(vec!["Gold".into()])),
             ("orders", AttributeConfig::Any(Number)),
             ("vip", AttributeConfig::Any(Flag)),
             ("contract", AttributeConfig::Any(Text)),
         ];
-        plan.attributes = declared.map(|(id, one)| (id.parse().unwrap(), one)).into();
+        config.attributes = declared.map(|(id, one)| (id.parse().unwrap(), one)).into();
     })
     .await;
     let attributes = |pairs: [(&str, &str); 4]| {

@@ -45,8 +45,8 @@ async fn served_by_ana(node: &TestCell) -> (TestAgent, TestAgent) {
 
 #[tokio::test(start_paused = true)]
 async fn returning_customer_is_routed_to_last_agent() {
-    let node = TestCell::start_with(|plan| {
-        for queue in plan.queues.values_mut() {
+    let node = TestCell::start_with(|config| {
+        for queue in config.queues.values_mut() {
             queue.wrap_up = WrapUpMode::OnRequest;
             queue.sticky = Some(STICKY);
         }
@@ -64,18 +64,18 @@ async fn returning_customer_is_routed_to_last_agent() {
 }
 
 /// Routes messages about refunds to a separate queue, the only one with last-agent routing.
-fn sticky_refunds_queue(plan: &mut RoutingConfig) {
-    let help = plan.queues.values_mut().next().expect("exists");
+fn sticky_refunds_queue(config: &mut RoutingConfig) {
+    let help = config.queues.values_mut().next().expect("exists");
     help.wrap_up = WrapUpMode::OnRequest;
     let mut rules = help.clone();
     rules.sticky = Some(STICKY);
     let refunds: QueueId = "refunds".parse().expect("valid name");
-    plan.queues.insert(refunds.clone(), rules);
+    config.queues.insert(refunds.clone(), rules);
     let words = IntakeCriteria {
         keywords: vec!["refund*".into()],
         ..IntakeCriteria::default()
     };
-    plan.intake = vec![IntakeRule {
+    config.intake = vec![IntakeRule {
         criteria: Some(Box::new(words)),
         ..IntakeRule::catch_all(refunds)
     }];

@@ -234,9 +234,9 @@ mod large_conversation_test;
 #[cfg(test)]
 mod last_agent_test;
 #[cfg(test)]
-mod migration_test;
+mod leader_test;
 #[cfg(test)]
-mod owner_test;
+mod migration_test;
 #[cfg(test)]
 mod queue_position_test;
 #[cfg(test)]

@@ -387,16 +387,18 @@ impl ConversationFilter {
     /// that changes between calls cannot cause a conversation to be skipped.
     fn scan(&self, state: &State, scan: &mut ListingScan) {
         let mut looked = 0;
-        while looked < limits::LISTING_SCAN_MAX && scan.parts < state.conversation_shard_count() {
-            for found in state.conversations_in_shard(scan.parts) {
+        while looked < limits::LISTING_SCAN_MAX
+            && scan.next_shard < state.conversation_shard_count()
+        {
+            for found in state.conversations_in_shard(scan.next_shard) {
                 looked += 1;
                 if self.is_match(found) {
                     self.keep(sort_key(found), &mut scan.keys);
                 }
             }
-            scan.parts += 1;
+            scan.next_shard += 1;
         }
-        scan.finished = scan.parts == state.conversation_shard_count();
+        scan.finished = scan.next_shard == state.conversation_shard_count();
     }
 
     /// Adds a sort key to the candidates for the page. Keeps only the lowest `size + 1` keys after
@@ -455,7 +457,7 @@ impl ConversationFilter {
 struct ListingScan {
     keys: BTreeSet<PageCursor>,
     /// The number of shards of the cell's conversation table scanned so far.
-    parts: usize,
+    next_shard: usize,
     finished: bool,
 }
 

@@ -44,7 +44,7 @@ pub trait CellLocator: Send + Sync + 'static {
     }
     /// Returns a validation error for each case in which the current cell placement would store
     /// data outside the sites that the routing configuration allows.
-    fn placement_errors(&self, _plan: &RoutingConfig) -> Vec<RoutingValidationError> {
+    fn placement_errors(&self, _config: &RoutingConfig) -> Vec<RoutingValidationError> {
         Vec::new()
     }
     /// Returns the name of the group that has not yet supplied the list of cells, or `None` if the

@@ -55,8 +55,8 @@ impl LeaderHandler {
         self.commit(Command::GiveRegion(region.clone())).await?;
         // No new conversations of the region start here from now on, so the list can only shrink.
         let busy = self.busy_customers(&region, args);
-        let parts = busy.chunks(CUSTOMERS_MAX).map(<[_]>::to_vec);
-        let sends = parts.map(|customers| self.send_customers(to, &region, customers, false));
+        let batches = busy.chunks(CUSTOMERS_MAX).map(<[_]>::to_vec);
+        let sends = batches.map(|customers| self.send_customers(to, &region, customers, false));
         let results = stream::iter(sends).buffer_unordered(CONCURRENT_CHUNKS);
         results.try_collect::<()>().await?;
         if !args.former_owner {
@@ -86,7 +86,7 @@ impl LeaderHandler {
         args: &HandOverRegionRequest,
     ) -> Vec<(AccountId, CustomerKey)> {
         let view = self.handle.view();
-        let parts = view.with(|cell, _| cell.state().customer_shard_count());
+        let shard_count = view.with(|cell, _| cell.state().customer_shard_count());
         // Read one partition at a time, because a reader blocks log entries from being applied.
         let of_part = |part| {
             view.with(|cell, _| match args.former_owner {
@@ -94,7 +94,7 @@ impl LeaderHandler {
                 false => cell.state().active_customers(part, region),
             })
         };
-        (0..parts).flat_map(of_part).collect()
+        (0..shard_count).flat_map(of_part).collect()
     }
 
     async fn send_customers(

@@ -31,7 +31,7 @@ impl LeaderHandler {
         let name = state.routing_config()?.queues.get(queue)?.hours.as_ref()?;
         let hours = self
             .hours
-            .get(state, |plan| Arc::new(parse_all_hours(plan)))?;
+            .get(state, |config| Arc::new(parse_all_hours(config)))?;
         Some(hours.get(name)?.at(self.calendar.now_ms()))
     }
 
@@ -100,7 +100,7 @@ impl LeaderHandler {
         view.with(|cell, _| {
             insert_opening_time(
                 refusal,
-                cell.state().routing_config().map(|plan| &**plan),
+                cell.state().routing_config().map(|config| &**config),
                 locale,
             )
         })
@@ -128,13 +128,13 @@ impl LeaderHandler {
 /// Returns the `QUEUE_CLOSED` refusal for a new customer, or `None` if the queue is open. Uses only
 /// the routing configuration, so it works when no leader is reachable.
 pub fn refusal_if_closed(
-    plan: &RoutingConfig,
+    config: &RoutingConfig,
     queue: &QueueId,
     locale: (&AccountId, &str),
     now_ms: u64,
 ) -> Option<Refusal> {
-    let rules = plan.queues.get(queue)?;
-    let hours = plan.hours.get(rules.hours.as_ref()?)?;
+    let rules = config.queues.get(queue)?;
+    let hours = config.hours.get(rules.hours.as_ref()?)?;
     let OpeningState::Closed { opens_ms } = parse_hours(hours).ok()?.at(now_ms) else {
         return None;
     };
@@ -145,7 +145,7 @@ pub fn refusal_if_closed(
     };
     Some(insert_opening_time(
         refused_by_domain(&closed),
-        Some(plan),
+        Some(config),
         locale,
     ))
 }
@@ -155,7 +155,7 @@ pub fn refusal_if_closed(
 /// chat widget) the customer contacted.
 fn insert_opening_time(
     mut refusal: Refusal,
-    plan: Option<&RoutingConfig>,
+    config: Option<&RoutingConfig>,
     (account, time_zone): (&AccountId, &str),
 ) -> Refusal {
     if refusal.reason() != ErrorReason::QueueClosed {
@@ -164,8 +164,8 @@ fn insert_opening_time(
     let named = Some(time_zone).filter(|name| !name.is_empty());
     let named = named.and_then(|name| Zone::named(name).ok());
     let zone = named.or_else(|| {
-        let site = &plan?.channel_accounts.get(account)?.site;
-        Zone::named(&plan?.sites.get(site)?.time_zone).ok()
+        let site = &config?.channel_accounts.get(account)?.site;
+        Zone::named(&config?.sites.get(site)?.time_zone).ok()
     });
     let opens = refusal.metadata.get("opensWallMs");
     let opens = opens.and_then(|ms| ms.parse().ok()).filter(|ms| *ms > 0);

@@ -140,9 +140,10 @@ impl QueuePositions {
             return;
         };
         if let Some(quote) = scan.given.remove(&found.id.index) {
-            let kept = self.accuracy.count(quote, at, all_served);
-            kept.into_iter()
-                .for_each(|kept| scan.recent.record_outcome(kept));
+            let within_estimate = self.accuracy.count(quote, at, all_served);
+            within_estimate
+                .into_iter()
+                .for_each(|within_estimate| scan.recent.record_outcome(within_estimate));
         }
     }
 
@@ -221,9 +222,10 @@ impl QueueScan {
             match found.and_then(|found| wait_outcome(found)) {
                 Some(WaitOutcome::NotYet) => true,
                 Some(WaitOutcome::At(at, all_served)) => {
-                    let kept = accuracy.count(*quote, at, all_served);
-                    kept.into_iter()
-                        .for_each(|kept| self.recent.record_outcome(kept));
+                    let within_estimate = accuracy.count(*quote, at, all_served);
+                    within_estimate
+                        .into_iter()
+                        .for_each(|within_estimate| self.recent.record_outcome(within_estimate));
                     false
                 }
                 None => false,
@@ -308,14 +310,14 @@ impl EwtAccuracy {
         wait_outcome: CellTime,
         all_served: bool,
     ) -> Option<bool> {
-        let kept = met(wait_outcome <= quote.until, all_served)?;
-        let counter = if kept {
+        let within_estimate = met(wait_outcome <= quote.until, all_served)?;
+        let counter = if within_estimate {
             &self.within_p80
         } else {
             &self.beyond_p80
         };
         counter.inc();
-        Some(kept)
+        Some(within_estimate)
     }
 }
 

@@ -13,8 +13,8 @@ use super::test_clients::*;
 
 /// Starts a cell in which each agent has capacity for one conversation.
 async fn node() -> TestCell {
-    TestCell::start_with(|plan| {
-        for agent in plan.agents.values_mut() {
+    TestCell::start_with(|config| {
+        for agent in config.agents.values_mut() {
             agent.capacity = 25;
         }
     })
@@ -187,8 +187,8 @@ async fn site_and_cell_report_the_longest_queue_wait() {
     let estimate = stats.queues[0].estimated_wait;
     assert!(estimate.is_some_and(|wait| wait.p80_ms > 0), "{estimate:?}");
     let figures = [&stats.sites[0].kpis, &stats.cells[0].kpis];
-    let told = figures.map(|figures| figures.as_ref()?.estimated_wait);
-    assert_eq!(told, [estimate; 2]);
+    let estimated_wait = figures.map(|figures| figures.as_ref()?.estimated_wait);
+    assert_eq!(estimated_wait, [estimate; 2]);
 }
 
 /// Opens a customer stream and returns the wait estimate from its welcome message.

@@ -64,8 +64,8 @@ impl LeaderClient for FakePeers {
 }
 
 async fn node(staffed: Option<CellId>) -> TestCell {
-    let mut node = TestCell::start_with(|plan| {
-        for queue in plan.queues.values_mut() {
+    let mut node = TestCell::start_with(|config| {
+        for queue in config.queues.values_mut() {
             queue.texts.greeting = "Welcome".into();
             queue.texts.no_agents = "No agent is here yet".into();
         }

@@ -46,10 +46,10 @@ fn hook_request(state: &State, open: &Open) -> Option<DecideRequest> {
         None => known.and_then(|known| known.last).or(open.previous),
     };
     let queue = state.queue_for(open)?;
-    let plan = state.routing_config()?;
-    let account = plan.channel_accounts.get(&open.account)?;
+    let config = state.routing_config()?;
+    let account = config.channel_accounts.get(&open.account)?;
     let attribute = open.attributes.iter();
-    let attribute = attribute.filter(|attribute| plan.check_attribute(attribute).is_ok());
+    let attribute = attribute.filter(|attribute| config.check_attribute(attribute).is_ok());
     let attributes = attribute.map(|attribute| Attribute {
         name: attribute.name.to_string(),
         value: attribute.value.to_string(),
@@ -79,8 +79,8 @@ fn parse_hook_response(state: &State, answer: DecideResponse) -> Result<RoutingH
             named => {
                 let queue = QueueId::new(named).ok();
                 let is_known = |queue: &QueueId| {
-                    let plan = state.routing_config();
-                    plan.is_some_and(|plan| plan.queues.contains_key(queue))
+                    let config = state.routing_config();
+                    config.is_some_and(|config| config.queues.contains_key(queue))
                 };
                 let queue = queue.filter(is_known);
                 Some(queue.ok_or_else(|| {

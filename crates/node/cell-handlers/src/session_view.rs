@@ -537,18 +537,18 @@ fn removal_reason(found: &Conversation, since: CellTime) -> String {
     let text = destination_text(&found.phase, last.and_then(|order| order.to.as_ref()));
     match last {
         Some(RoutingDirective {
-            by: By::Supervisor(staff),
+            by: By::Supervisor(supervisor),
             reason,
             ..
         }) if reason.is_empty() => {
-            format!("{text}: by supervisor {staff}")
+            format!("{text}: by supervisor {supervisor}")
         }
         Some(RoutingDirective {
-            by: By::Supervisor(staff),
+            by: By::Supervisor(supervisor),
             reason,
             ..
         }) => {
-            format!("{text}: by supervisor {staff}, {reason}")
+            format!("{text}: by supervisor {supervisor}, {reason}")
         }
         _ => text,
     }

@@ -74,10 +74,10 @@ impl StatsSource for LocalStats {
     fn routing_config(&self) -> Option<types::routing_config::VersionedRoutingConfig> {
         self.view.with(|cell, _| {
             let state = cell.state();
-            let plan = state.routing_config()?.clone();
+            let config = state.routing_config()?.clone();
             Some(types::routing_config::VersionedRoutingConfig {
                 version: state.meta().config_version,
-                plan,
+                config,
             })
         })
     }

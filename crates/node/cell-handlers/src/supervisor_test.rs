@@ -172,9 +172,9 @@ async fn requeue_notifies_agent_and_returns_refused_draft() {
 #[tokio::test(start_paused = true)]
 async fn transfer_reason_names_queue_even_if_already_offered() {
     let sales = types::ids::QueueId::new("sales").expect("valid name");
-    let node = TestCell::start_with(|plan| {
-        let help = plan.queues.values().next().expect("a queue").clone();
-        plan.queues.insert(sales, help);
+    let node = TestCell::start_with(|config| {
+        let help = config.queues.values().next().expect("a queue").clone();
+        config.queues.insert(sales, help);
     })
     .await;
     let (mut ana, id, _) = agent_with_conversation(&node, "ana").await;
@@ -200,15 +200,18 @@ async fn transfer_reason_names_queue_even_if_already_offered() {
 
 #[tokio::test(start_paused = true)]
 async fn transfer_to_closed_queue_requires_wait_flag() {
-    let node = TestCell::start_with(|plan| {
+    let node = TestCell::start_with(|config| {
         let hours = types::routing_config::HoursConfig {
             time_zone: "Asia/Shanghai".into(),
             open: vec!["daily 09:00-18:00".into()],
         };
-        plan.hours.insert("day".parse().expect("valid name"), hours);
-        let mut sales = plan.queues.values().next().expect("a queue").clone();
+        config
+            .hours
+            .insert("day".parse().expect("valid name"), hours);
+        let mut sales = config.queues.values().next().expect("a queue").clone();
         sales.hours = Some("day".parse().expect("valid name"));
-        plan.queues
+        config
+            .queues
             .insert("sales".parse().expect("valid name"), sales);
     })
     .await;

@@ -97,7 +97,7 @@ impl FaultAttribution for NoFaults {
     }
 }
 
-fn queue_plan() -> QueueConfig {
+fn queue_config() -> QueueConfig {
     QueueConfig {
         texts: QueueTexts {
             greeting: "Welcome".into(),
@@ -109,7 +109,7 @@ fn queue_plan() -> QueueConfig {
 
 /// Returns a routing configuration with one site, queue `help`, channel `web` with account
 /// `web-cn`, and agents ana and bo.
-fn plan() -> RoutingConfig {
+fn base_config() -> RoutingConfig {
     let fra = SiteId::new("fra").expect("valid name");
     let help = QueueId::new("help").expect("valid name");
     let web = ChannelId::new("web").expect("valid name");
@@ -155,7 +155,7 @@ fn plan() -> RoutingConfig {
         hours: BTreeMap::new(),
         attributes: BTreeMap::new(),
         intents: BTreeMap::new(),
-        queues: BTreeMap::from([(help, queue_plan())]),
+        queues: BTreeMap::from([(help, queue_config())]),
         agents: ["ana", "bo"]
             .map(|name| (AgentId::new(name).expect("valid name"), agent(name)))
             .into(),
@@ -173,7 +173,7 @@ pub(crate) struct TestCell {
     pub wall: ManualClock,
     group: Arc<SingleReplicaGroup>,
     _stop: DropGuard,
-    _plan: watch::Sender<Option<VersionedRoutingConfig>>,
+    _config_sender: watch::Sender<Option<VersionedRoutingConfig>>,
 }
 
 impl TestCell {
@@ -183,8 +183,8 @@ impl TestCell {
 
     /// Starts a cell after applying `change` to the default routing configuration.
     pub(crate) async fn start_with(change: impl FnOnce(&mut RoutingConfig)) -> Self {
-        let mut planned = plan();
-        change(&mut planned);
+        let mut config = base_config();
+        change(&mut config);
         let (replica, view) = replica(CELL);
         let leadership = Leadership {
             term: 1,
@@ -199,9 +199,9 @@ impl TestCell {
         });
         let adopted = VersionedRoutingConfig {
             version: RoutingConfigVersion(1),
-            plan: Arc::new(planned),
+            config: Arc::new(config),
         };
-        let plan = watch::Sender::new(Some(adopted));
+        let config_sender = watch::Sender::new(Some(adopted));
         let stop = CancellationToken::new().drop_guard();
         let wall = ManualClock::default();
         let env = platform::Env {
@@ -213,7 +213,7 @@ impl TestCell {
             env,
             group: group.clone(),
             view: view.clone(),
-            routing_config: plan.subscribe(),
+            routing_config: config_sender.subscribe(),
             faults: Arc::new(NoFaults),
             interrupted_after_ms: 300,
             archives: actors::Archives::none(),
@@ -229,7 +229,7 @@ impl TestCell {
             wall,
             group,
             _stop: stop,
-            _plan: plan,
+            _config_sender: config_sender,
         }
     }
 

@@ -50,8 +50,8 @@ fn connect(open_conversation: OpenedStream) -> TestStream {
             && give.send(message).await.is_ok()
         {}
     };
-    let lane = Executor::new("edge", tokio::runtime::Handle::current());
-    let _connection = lane.spawn("connection", reading).abort_on_drop();
+    let executor = Executor::new("edge", tokio::runtime::Handle::current());
+    let _connection = executor.spawn("connection", reading).abort_on_drop();
     TestStream {
         up,
         down: TestResponses { read, _connection },
@@ -224,11 +224,12 @@ impl TestAgent {
         timeout(wait, self.next()).await.ok()
     }
 
-    pub(super) fn send_action(&self, act: Action) {
-        let message =
-            StreamRequest::Message(Box::new(forward_stream_request::Request::AgentSession(
-                AgentSessionRequest { request: Some(act) },
-            )));
+    pub(super) fn send_action(&self, action: Action) {
+        let message = StreamRequest::Message(Box::new(
+            forward_stream_request::Request::AgentSession(AgentSessionRequest {
+                request: Some(action),
+            }),
+        ));
         self.stream.up.try_send(message).expect("has capacity");
     }
 

@@ -78,8 +78,8 @@ impl LeaderBalancer {
     }
 
     fn home_of(&self, cell: types::ids::CellId) -> Option<SiteId> {
-        let parts = self.control.latest();
-        parts.cells.get(&cell).map(|cell| cell.home.clone())
+        let state = self.control.latest();
+        state.cells.get(&cell).map(|cell| cell.home.clone())
     }
 
     async fn balance_group(
@@ -92,9 +92,9 @@ impl LeaderBalancer {
         if !group.leadership().borrow().is_self || (self.is_moving_clients)() {
             return;
         }
-        let parts = self.control.latest();
+        let state = self.control.latest();
         let pick_target =
-            |near: &[NodeId]| recommended_transfer(&parts, self.node, home.as_ref(), near);
+            |near: &[NodeId]| recommended_transfer(&state, self.node, home.as_ref(), near);
         let voters = group.status().voters.into_iter().map(NodeId);
         let others: Vec<NodeId> = voters.filter(|voter| *voter != self.node).collect();
         // Query the voters only if one of them should take over.
@@ -108,11 +108,11 @@ impl LeaderBalancer {
         match group.transfer_leadership_to(to.0).await {
             Ok(()) => tracing::info!(
                 group = name,
-                to = parts.node_name(to),
+                to = state.node_name(to),
                 "transferring leadership to the preferred leader"
             ),
             Err(error) => {
-                tracing::warn!(group = name, to = parts.node_name(to), %error, "failed to transfer leadership to the preferred leader; will retry")
+                tracing::warn!(group = name, to = state.node_name(to), %error, "failed to transfer leadership to the preferred leader; will retry")
             }
         }
     }
@@ -123,10 +123,10 @@ impl LeaderBalancer {
 pub async fn transfer_to_successor(
     (forwarder, name): (&Forwarder, &str),
     group: &RunningGroup,
-    parts: &ControlState,
+    state: &ControlState,
     home: Option<&SiteId>,
 ) -> Result<(), TransferLeadershipError> {
-    match next_leader(parts, home, &eligible_voters(forwarder, name, group).await) {
+    match next_leader(state, home, &eligible_voters(forwarder, name, group).await) {
         Some(next) => group.transfer_leadership_to(next.0).await,
         None => group.transfer_leadership().await,
     }

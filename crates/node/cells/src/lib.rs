@@ -93,7 +93,7 @@ pub struct CellHostDeps {
     /// The control state of the local replica.
     pub control: ControlStateWatch,
     /// The active routing configuration.
-    pub plan: RoutingConfigWatch,
+    pub routing_config: RoutingConfigWatch,
     /// Time without a quorum after which streams are ended, in milliseconds.
     pub interrupted_after_ms: u64,
     /// The resource limits for each cell's Raft group.
@@ -157,10 +157,10 @@ impl CellHost {
     /// Returns the local replicas of cells that this node is a member of or is joining, ordered by
     /// cell ID.
     pub fn all(&self) -> Vec<Arc<LocalCell>> {
-        let parts = self.shared.deps.control.latest();
+        let state = self.shared.deps.control.latest();
         let local_node = NodeId(self.shared.deps.node);
         let mut cells = self.all_including_former();
-        cells.retain(|cell| should_host_replica(&parts, cell.id, local_node));
+        cells.retain(|cell| should_host_replica(&state, cell.id, local_node));
         cells
     }
 
@@ -173,9 +173,9 @@ impl CellHost {
     /// Returns the local replicas in which this node is a voter. A replica that is joining or
     /// leaving is not authoritative.
     pub fn voting_replicas(&self) -> Vec<Arc<LocalCell>> {
-        let parts = self.shared.deps.control.latest();
+        let state = self.shared.deps.control.latest();
         let ours = |cell: &Arc<LocalCell>| {
-            let known = parts.cells.get(&cell.id);
+            let known = state.cells.get(&cell.id);
             known.is_some_and(|known| self.is_voter_in(known))
         };
         self.all_including_former()
@@ -244,20 +244,20 @@ impl CellHost {
         let mut control = self.shared.deps.control.clone();
         let (mut failed_cleanups, mut removed) = (BTreeSet::new(), BTreeSet::new());
         loop {
-            let parts = control.latest_and_mark_seen();
-            for abandoned in parts.abandoned_cells.keys() {
+            let state = control.latest_and_mark_seen();
+            for abandoned in state.abandoned_cells.keys() {
                 if !removed.contains(abandoned) && self.remove_abandoned(*abandoned).await {
                     removed.insert(*abandoned);
                 }
             }
-            for (id, cell) in &parts.cells {
+            for (id, cell) in &state.cells {
                 if let Some(local) = self.get(*id) {
                     // The node that was supposed to initialize the group may be down. Errors are
                     // ignored because a failed replica reports its own failure.
                     drop(self.initialize(cell, &local.group).await);
                     continue;
                 }
-                let should_host = should_host_replica(&parts, *id, NodeId(self.shared.deps.node));
+                let should_host = should_host_replica(&state, *id, NodeId(self.shared.deps.node));
                 let is_former_member =
                     !should_host && self.has_local_log(*id) && !failed_cleanups.contains(id);
                 if !(should_host || is_former_member) {
@@ -318,7 +318,7 @@ impl CellHost {
 
     /// Starts the node-wide archive maintenance task.
     fn start_archive_maintenance(&self) {
-        let parts = &self.shared.deps;
+        let deps = &self.shared.deps;
         let cells = Arc::downgrade(&self.shared);
         let archives = move || {
             let cells = cells
@@ -327,17 +327,17 @@ impl CellHost {
             let cells = cells.unwrap_or_default();
             cells.iter().map(|cell| cell.archive.clone()).collect()
         };
-        ArchiveMaintenance::start(parts.archive.clone(), archives);
+        ArchiveMaintenance::start(deps.archive.clone(), archives);
     }
 
     async fn start(&self, id: CellId, cell: &CellRecord) -> Result<(), ReplicaStartError> {
-        let parts = &self.shared.deps;
+        let deps = &self.shared.deps;
         let group = GroupId(id.0);
         let start_context = GroupStartContext {
-            env: &parts.env,
-            dir: &parts.dir,
-            wal: &parts.wal,
-            host: &parts.host,
+            env: &deps.env,
+            dir: &deps.dir,
+            wal: &deps.wal,
+            host: &deps.host,
         };
         let name = format!("cell {}", cell.name);
         // A node that was not yet a voter had no log to lose.
@@ -347,13 +347,13 @@ impl CellHost {
         let spec = GroupSpec {
             group,
             name: cell.name.as_str().into(),
-            wal: parts.wal.clone(),
-            snapshots: parts.snapshots.clone(),
-            options: parts.options.clone(),
+            wal: deps.wal.clone(),
+            snapshots: deps.snapshots.clone(),
+            options: deps.options.clone(),
         };
-        let handle = parts.host.start_group(spec, replica).await?;
-        let stop = parts.stop.child_token().drop_guard();
-        let archive = parts.archive.with_cancellation(stop.token().clone());
+        let handle = deps.host.start_group(spec, replica).await?;
+        let stop = deps.stop.child_token().drop_guard();
+        let archive = deps.archive.with_cancellation(stop.token().clone());
         let archive = CellArchive::start(archive, id, view.clone(), &handle);
         let (cell_handle, duties) =
             self.serve((id, stop.token().clone()), &handle, (&view, &archive));
@@ -364,20 +364,19 @@ impl CellHost {
             cell_handle,
             handler.wait_estimator(),
         );
-        parts
-            .forwarder
+        deps.forwarder
             .register_group(id.0, Arc::new(handler), handle.leadership());
         self.initialize(cell, &handle).await?;
         let members = MembershipReconciler {
             cell: id,
             name: cell.name.clone(),
-            node: parts.node,
+            node: deps.node,
             group: handle.clone(),
             archive: archive.clone(),
-            control: parts.control.clone(),
-            forwarder: parts.forwarder.clone(),
+            control: deps.control.clone(),
+            forwarder: deps.forwarder.clone(),
         };
-        let members = parts
+        let members = deps
             .env
             .raft
             .spawn("members", members.run(stop.token().clone()));
@@ -394,7 +393,7 @@ impl CellHost {
             _members: members,
         };
         self.shared.cells.write().insert(id, Arc::new(local));
-        let at_node = parts.node;
+        let at_node = deps.node;
         tracing::info!(cell = cell.name, at_node, "started a cell replica");
         Ok(())
     }
@@ -411,10 +410,10 @@ impl CellHost {
     }
 
     fn replica(&self, id: CellId) -> (CellReplica, ReplicaView) {
-        let parts = &self.shared.deps;
+        let deps = &self.shared.deps;
         let (replica, view) = actors::replica(id);
-        let replica = replica.with_tracer(parts.env.tracer.clone());
-        (replica.with_routing_config(&parts.plan), view)
+        let replica = replica.with_tracer(deps.env.tracer.clone());
+        (replica.with_routing_config(&deps.routing_config), view)
     }
 
     fn serve(
@@ -423,20 +422,20 @@ impl CellHost {
         group: &GroupHandle<CellReplica>,
         (view, archive): (&ReplicaView, &CellArchive),
     ) -> (CellHandle, Task<()>) {
-        let parts = &self.shared.deps;
+        let deps = &self.shared.deps;
         let parts_of_cell = CellDeps {
             cell: id,
-            env: parts.env.clone(),
+            env: deps.env.clone(),
             group: Arc::new(group.clone()),
             view: view.clone(),
-            routing_config: parts.plan.clone(),
-            faults: Arc::new(OutageDetector::new(&parts.connected_edges, &parts.control)),
-            interrupted_after_ms: parts.interrupted_after_ms,
+            routing_config: deps.routing_config.clone(),
+            faults: Arc::new(OutageDetector::new(&deps.connected_edges, &deps.control)),
+            interrupted_after_ms: deps.interrupted_after_ms,
             archives: archive.for_cell(),
             stop,
         };
-        let registry = ControlRegistry::new(parts.control.clone());
-        let voters = PeerVoters::new(parts.forwarder.clone(), id);
+        let registry = ControlRegistry::new(deps.control.clone());
+        let voters = PeerVoters::new(deps.forwarder.clone(), id);
         actors::start_cell(parts_of_cell, Arc::new(registry), Arc::new(voters))
     }
 
@@ -447,14 +446,14 @@ impl CellHost {
         handle: CellHandle,
         ewt: Arc<dyn router::EwtSource>,
     ) -> Task<()> {
-        let parts = &self.shared.deps;
+        let deps = &self.shared.deps;
         router::start(router::RouterDeps {
             cell: id,
-            env: parts.env.clone(),
+            env: deps.env.clone(),
             handle,
-            leader_client: Arc::new(parts.forwarder.clone()),
-            calendar: Arc::new(parts.calendar.clone()),
-            directory: Arc::new(ControlPeerCells::new(parts.control.clone(), id)),
+            leader_client: Arc::new(deps.forwarder.clone()),
+            calendar: Arc::new(deps.calendar.clone()),
+            directory: Arc::new(ControlPeerCells::new(deps.control.clone(), id)),
             ewt,
             stop,
         })
@@ -500,10 +499,10 @@ impl CellHost {
             nodes.any(|(_, node)| node.name.as_str() == name && is_leaving(node))
         };
         // Only the leader knows the replication progress of the followers.
-        let heard = |member: &MemberView| member.lag.is_some() || is_leaving(&member.node);
+        let is_reachable = |member: &MemberView| member.lag.is_some() || is_leaving(&member.node);
         let complete =
-            |group: &GroupView| !group.members.is_empty() && group.members.iter().all(heard);
-        let said = match leader {
+            |group: &GroupView| !group.members.is_empty() && group.members.iter().all(is_reachable);
+        let group_status = match leader {
             Some(leader) => self.fetch_group_status(leader, cell).await.filter(complete),
             // A member learns of the first leader through Raft. Polling the other nodes in the
             // meantime would delay the creation of the remaining cells until clients are already
@@ -511,7 +510,7 @@ impl CellHost {
             None if self.is_voter_in(cell) => None,
             None => self.find_group_status(cell, complete).await,
         };
-        said.is_some()
+        group_status.is_some()
     }
 
     /// Waits until every cell has switched to a routing configuration version, or until the
@@ -601,21 +600,21 @@ impl CellHost {
     /// Returns the cell's voters that any responding node can reach. They may be serving the cell
     /// even if this node cannot reach them.
     pub async fn reachable_voters(&self, cell: &CellRecord) -> Vec<NodeId> {
-        let heard = self.reachable_nodes().await;
-        cell.voters().filter(|id| heard.contains(id)).collect()
+        let reachable = self.reachable_nodes().await;
+        cell.voters().filter(|id| reachable.contains(id)).collect()
     }
 
     /// Returns the nodes that are reachable from this node or from any peer that responds to it.
     pub async fn reachable_nodes(&self) -> BTreeSet<NodeId> {
-        let parts = &self.shared.deps;
-        let control = parts.control.latest();
+        let deps = &self.shared.deps;
+        let control = deps.control.latest();
         let others = control.member_nodes().map(|(id, _)| id.0);
-        let requests = others.filter(|id| *id != parts.node).map(|id| async move {
-            let node_status = parts.forwarder.node_status(id, STATUS_TIMEOUT).await?;
+        let requests = others.filter(|id| *id != deps.node).map(|id| async move {
+            let node_status = deps.forwarder.node_status(id, STATUS_TIMEOUT).await?;
             Some(node_status.connected_nodes.into_iter().chain([id]))
         });
-        let heard = join_all(requests).await.into_iter().flatten().flatten();
-        heard.chain([parts.node]).map(NodeId).collect()
+        let reachable = join_all(requests).await.into_iter().flatten().flatten();
+        reachable.chain([deps.node]).map(NodeId).collect()
     }
 
     /// Returns the cell's current voters, as reported by a replica that knows the leader.
@@ -626,12 +625,12 @@ impl CellHost {
                 return Some(status.voters.into_iter().collect());
             }
         }
-        let parts = self.shared.deps.control.latest();
+        let state = self.shared.deps.control.latest();
         let led = |group: &GroupView| !group.leader.is_empty();
-        let group = self.find_group_status(parts.cells.get(&id)?, led).await?;
+        let group = self.find_group_status(state.cells.get(&id)?, led).await?;
         let voters = group.members.iter().filter(|member| member.voter);
         let named = |name: &str| {
-            let mut nodes = parts.member_nodes();
+            let mut nodes = state.member_nodes();
             nodes.find(|(_, node)| node.name.as_str() == name)
         };
         // If a voter's name is not in the control state yet, return `None` and retry on the next
@@ -696,7 +695,7 @@ fn all_voters_replicated(
     local_node: u64,
     is_leaving: impl Fn(u64) -> bool,
 ) -> bool {
-    let heard = |voter: &u64| {
+    let is_reachable = |voter: &u64| {
         *voter == local_node
             || is_leaving(*voter)
             || status
@@ -704,5 +703,5 @@ fn all_voters_replicated(
                 .iter()
                 .any(|one| one.node == *voter && one.matched > 0)
     };
-    status.voters.iter().all(heard)
+    status.voters.iter().all(is_reachable)
 }

@@ -50,8 +50,8 @@ pub(crate) struct MembershipReconciler {
 }
 
 /// Returns a node's Raft member metadata, or `None` if the ID is not in the control state.
-pub fn member(parts: &ControlState, node: NodeId) -> Option<Member> {
-    let found = parts.nodes.get(&node)?;
+pub fn member(state: &ControlState, node: NodeId) -> Option<Member> {
+    let found = state.nodes.get(&node)?;
     Some(Member {
         name: found.name.to_string(),
         site: found.site.to_string(),
@@ -96,10 +96,10 @@ impl MembershipReconciler {
         &self,
         wanted: &mut DerivedCache<BTreeSet<u64>>,
     ) -> Option<MembershipObservation> {
-        let parts = self.control.latest();
-        parts.cells.get(&self.cell).filter(|cell| cell.running)?;
-        let wanted = wanted.get_or_compute(&parts, |parts| {
-            let voters = desired_voters(parts, self.cell).into_iter();
+        let state = self.control.latest();
+        state.cells.get(&self.cell).filter(|cell| cell.running)?;
+        let wanted = wanted.get_or_compute(&state, |state| {
+            let voters = desired_voters(state, self.cell).into_iter();
             voters.map(|node| node.0).collect()
         });
         let status = self.group.status();
@@ -175,14 +175,14 @@ impl MembershipReconciler {
                 self.group.add_learner(node, member).await
             }
             MembershipAction::TransferLeadership => {
-                let parts = self.control.latest();
-                let home = parts.cells.get(&self.cell).map(|cell| &cell.home);
+                let state = self.control.latest();
+                let home = state.cells.get(&self.cell).map(|cell| &cell.home);
                 // Skip voters that are also leaving, because they would have to transfer leadership
                 // again.
-                let remaining = desired_voters(&parts, self.cell);
+                let remaining = desired_voters(&state, self.cell);
                 let mut eligible = eligible_voters(&self.forwarder, &self.name, &self.group).await;
                 eligible.retain(|node| remaining.contains(node));
-                let next = next_leader(&parts, home, &eligible)
+                let next = next_leader(&state, home, &eligible)
                     .ok_or("none of the remaining voters is ready to lead yet")?;
                 let transfer = self.group.transfer_leadership_to(next.0).await;
                 return transfer.map_err(|error| error.to_string());
@@ -205,5 +205,6 @@ fn is_caught_up(node_status: &NodeStatusResponse, cell: &str, least: u64) -> boo
         .and_then(|node| node.archive.as_ref());
     let mut groups = node_status.groups.iter();
     let replica = groups.find(|group| group.group == cell);
-    replica.is_some_and(|group| group.applied >= least) && archive.is_some_and(|kept| kept.complete)
+    replica.is_some_and(|group| group.applied >= least)
+        && archive.is_some_and(|archive_record| archive_record.complete)
 }

@@ -132,8 +132,8 @@ impl cell_handlers::CellLocator for ControlShardMap {
         })
     }
 
-    fn placement_errors(&self, plan: &RoutingConfig) -> Vec<RoutingValidationError> {
-        self.control.latest().residency_violations(plan)
+    fn placement_errors(&self, config: &RoutingConfig) -> Vec<RoutingValidationError> {
+        self.control.latest().residency_violations(config)
     }
 
     fn cell_for_agent(&self, agent: &str) -> CellId {
@@ -142,11 +142,11 @@ impl cell_handlers::CellLocator for ControlShardMap {
 
     fn agent_placement(&self, agent: &str) -> AgentPlacement {
         let agent = AgentId::new(agent).ok();
-        let parts = self.control.latest();
-        let seat = agent.and_then(|agent| parts.agent_placement(&agent));
+        let state = self.control.latest();
+        let seat = agent.and_then(|agent| state.agent_placement(&agent));
         // Send unknown agents to the first cell, which refuses them.
         seat.unwrap_or(AgentPlacement {
-            cell: parts.buckets.default_cell.unwrap_or(FIRST_CELL),
+            cell: state.buckets.default_cell.unwrap_or(FIRST_CELL),
             since: LogIndex(0),
         })
     }
@@ -184,8 +184,8 @@ impl cell_handlers::CellLocator for ControlShardMap {
 }
 
 fn running(control: &ControlStateWatch) -> Vec<CellId> {
-    let parts = control.latest();
-    let running = parts.cells.iter().filter(|(_, cell)| cell.running);
+    let state = control.latest();
+    let running = state.cells.iter().filter(|(_, cell)| cell.running);
     running.map(|(id, _)| *id).collect()
 }
 
@@ -203,21 +203,21 @@ impl ControlRegistry {
 
 impl CellRegistry for ControlRegistry {
     fn machine_version(&self, node: u64) -> Option<MachineVersion> {
-        let parts = self.control.latest();
-        parts
+        let state = self.control.latest();
+        state
             .nodes
             .get(&NodeId(node))
             .map(|node| node.machine_version)
     }
 
     fn buckets(&self, cell: CellId) -> Option<OwnedBuckets> {
-        let parts = self.control.latest();
+        let state = self.control.latest();
         // Until some cell is running, regions may still be assigned to cells that are being created
         // for them.
-        if !parts.cells.values().any(|cell| cell.running) {
+        if !state.cells.values().any(|cell| cell.running) {
             return None;
         }
-        Some(parts.buckets.held_by(cell))
+        Some(state.buckets.held_by(cell))
     }
 }
 
@@ -243,8 +243,8 @@ impl FaultAttribution for OutageDetector {
     }
 
     fn is_degraded(&self, site: &SiteId) -> bool {
-        let parts = self.control.latest();
-        let site = parts.sites.get(site);
+        let state = self.control.latest();
+        let site = state.sites.get(site);
         site.is_some_and(|site| site.state != SiteState::Up)
     }
 }
@@ -283,14 +283,14 @@ impl router::CellDirectory for ControlPeerCells {
     }
 
     fn site_of(&self, cell: CellId) -> Option<SiteId> {
-        let parts = self.control.latest();
-        parts.cells.get(&cell).map(|cell| cell.home.clone())
+        let state = self.control.latest();
+        state.cells.get(&cell).map(|cell| cell.home.clone())
     }
 
     fn is_site_unhealthy(&self) -> bool {
-        let parts = self.control.latest();
-        let home = parts.cells.get(&self.cell).map(|cell| &cell.home);
-        let site = home.and_then(|home| parts.sites.get(home));
+        let state = self.control.latest();
+        let home = state.cells.get(&self.cell).map(|cell| &cell.home);
+        let site = home.and_then(|home| state.sites.get(home));
         site.is_some_and(|site| site.state != SiteState::Up || site.drained.is_some())
     }
 }
@@ -313,8 +313,8 @@ mod tests {
     /// the account's customers: the upper half of the hash buckets that partition the customers of
     /// the account's site.
     fn two_cells(account: &str) -> ControlState {
-        let plan = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
-        let region = plan.channel_accounts[&AccountId::new(account).unwrap()]
+        let config = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+        let region = config.channel_accounts[&AccountId::new(account).unwrap()]
             .site
             .clone();
         let half = usize::from(BUCKETS / 2);
@@ -325,29 +325,29 @@ mod tests {
             secondary_voters: BTreeMap::new(),
             running: true,
         };
-        let mut parts = ControlState {
+        let mut state = ControlState {
             cells: BTreeMap::from([(FIRST_CELL, cell("main")), (TWO, cell("second"))]),
             routing_configs: vec![Arc::new(StoredRoutingConfig {
                 version: RoutingConfigVersion(1),
                 wall_ms: 0,
                 by: StaffId::new("op").unwrap(),
-                plan: Arc::new(plan),
+                config: Arc::new(config),
             })],
             ..ControlState::default()
         };
         let cells = [vec![FIRST_CELL; half], vec![TWO; half]].concat();
-        parts.buckets.default_cell = Some(FIRST_CELL);
-        parts.buckets.regions.insert(region, cells);
-        parts
+        state.buckets.default_cell = Some(FIRST_CELL);
+        state.buckets.regions.insert(region, cells);
+        state
     }
 
     fn account() -> String {
-        let plan = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
-        plan.channel_accounts.keys().next().unwrap().to_string()
+        let config = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+        config.channel_accounts.keys().next().unwrap().to_string()
     }
 
-    fn shard_map(parts: ControlState) -> (watch::Sender<Arc<ControlState>>, ControlShardMap) {
-        let (sender, control) = watch::channel(Arc::new(parts));
+    fn shard_map(state: ControlState) -> (watch::Sender<Arc<ControlState>>, ControlShardMap) {
+        let (sender, control) = watch::channel(Arc::new(state));
         (sender, ControlShardMap::new(control.into()))
     }
 
@@ -371,30 +371,30 @@ mod tests {
 
     #[test]
     fn agent_maps_to_one_cell_before_and_after_its_site_gets_a_cell() {
-        let mut parts = two_cells(&account());
-        let plan = Arc::clone(&parts.routing_configs[0].plan);
-        let region = parts.buckets.regions.keys().next().unwrap().clone();
-        let mut agents = plan.agents.iter();
+        let mut state = two_cells(&account());
+        let config = Arc::clone(&state.routing_configs[0].config);
+        let region = state.buckets.regions.keys().next().unwrap().clone();
+        let mut agents = config.agents.iter();
         let (agent, _) = agents.find(|(_, agent)| agent.site == region).unwrap();
-        parts
+        state
             .buckets
             .regions
             .insert(region.clone(), vec![FIRST_CELL; usize::from(BUCKETS)]);
-        let (sender, homes) = shard_map(parts.clone());
+        let (sender, homes) = shard_map(state.clone());
         assert_eq!(homes.cell_for_agent(agent.as_str()), FIRST_CELL);
-        parts
+        state
             .buckets
             .regions
             .insert(region, vec![TWO; usize::from(BUCKETS)]);
-        sender.send_replace(Arc::new(parts));
+        sender.send_replace(Arc::new(state));
         assert_eq!(homes.cell_for_agent(agent.as_str()), TWO);
     }
 
     #[test]
     fn all_cells_includes_a_cell_that_is_not_running_yet() {
-        let mut parts = two_cells(&account());
-        parts.cells.get_mut(&TWO).unwrap().running = false;
-        let (_sender, homes) = shard_map(parts);
+        let mut state = two_cells(&account());
+        state.cells.get_mut(&TWO).unwrap().running = false;
+        let (_sender, homes) = shard_map(state);
         assert_eq!(
             cells_of(&homes),
             [FIRST_CELL, TWO],
@@ -406,21 +406,21 @@ mod tests {
 
     #[test]
     fn single_cell_receives_all_customers() {
-        let mut parts = two_cells(&account());
-        parts.cells.remove(&TWO);
-        for cells in parts.buckets.regions.values_mut() {
+        let mut state = two_cells(&account());
+        state.cells.remove(&TWO);
+        for cells in state.buckets.regions.values_mut() {
             cells.fill(FIRST_CELL);
         }
-        let (_sender, homes) = shard_map(parts);
+        let (_sender, homes) = shard_map(state);
         assert_eq!(cells_of(&homes), [FIRST_CELL]);
     }
 
     #[test]
     fn unknown_or_missing_cell_is_refused_with_a_retry_hint() {
-        let mut parts = two_cells(&account());
-        parts.cells.remove(&FIRST_CELL);
-        parts.cells.remove(&TWO);
-        let (sender, homes) = shard_map(parts);
+        let mut state = two_cells(&account());
+        state.cells.remove(&FIRST_CELL);
+        state.cells.remove(&TWO);
+        let (sender, homes) = shard_map(state);
         let refused = homes.cell_for_customer(&account(), "ming").unwrap_err();
         assert_eq!(refused.reason(), ErrorReason::MigrationInProgress);
         assert!(refused.retry_after_ms > 0);
@@ -433,18 +433,18 @@ mod tests {
     #[test]
     fn peer_cells_are_the_other_running_cells() {
         use router::CellDirectory as _;
-        let mut parts = two_cells(&account());
-        let (sender, control) = watch::channel(Arc::new(parts.clone()));
+        let mut state = two_cells(&account());
+        let (sender, control) = watch::channel(Arc::new(state.clone()));
         let neighbours = ControlPeerCells::new(control.into(), FIRST_CELL);
         assert_eq!(neighbours.cells(), [TWO]);
-        parts.cells.get_mut(&TWO).unwrap().running = false;
-        sender.send_replace(Arc::new(parts));
+        state.cells.get_mut(&TWO).unwrap().running = false;
+        sender.send_replace(Arc::new(state));
         assert_eq!(neighbours.cells(), []);
     }
 
     #[test]
     fn registry_reports_versions_and_buckets_from_the_control_state() {
-        let mut parts = two_cells(&account());
+        let mut state = two_cells(&account());
         let node = NodeRecord {
             name: "sha-n1".parse().unwrap(),
             site: SiteId::new("sha").unwrap(),
@@ -462,9 +462,9 @@ mod tests {
             absent: false,
             removed_wall_ms: None,
         };
-        parts.nodes.insert(NodeId(3), node);
-        let held = parts.buckets.held_by(TWO);
-        let (sender, control) = watch::channel(Arc::new(parts));
+        state.nodes.insert(NodeId(3), node);
+        let held = state.buckets.held_by(TWO);
+        let (sender, control) = watch::channel(Arc::new(state));
         let registry = ControlRegistry::new(control.into());
         assert_eq!(registry.machine_version(3), Some(MachineVersion(2)));
         assert_eq!(registry.machine_version(4), None);

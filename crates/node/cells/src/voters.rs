@@ -9,7 +9,7 @@ use std::time::Duration;
 use acd::checkpoint::Digest;
 use actors::{ReplicaHashes, VoterClient};
 use forward::Forwarder;
-use proto_internal::raft::v1::replica_hashes_response::Outcome as Said;
+use proto_internal::raft::v1::replica_hashes_response::Outcome as WireOutcome;
 use proto_internal::raft::v1::{
     ReplicaBehind, ReplicaHashes as WireHashes, ReplicaHashesExpired, ReplicaHashesResponse,
 };
@@ -44,12 +44,12 @@ impl VoterClient for PeerVoters {
 /// divergence.
 pub fn to_response(seen: ReplicaHashes) -> ReplicaHashesResponse {
     let encoded = match seen {
-        ReplicaHashes::Available { log, machine } => Said::Hashes(WireHashes {
+        ReplicaHashes::Available { log, machine } => WireOutcome::Hashes(WireHashes {
             log_chain: log.0.to_vec().into(),
             machine_chain: machine.0.to_vec().into(),
         }),
-        ReplicaHashes::Behind => Said::Behind(ReplicaBehind {}),
-        ReplicaHashes::Unknown => Said::Expired(ReplicaHashesExpired {}),
+        ReplicaHashes::Behind => WireOutcome::Behind(ReplicaBehind {}),
+        ReplicaHashes::Unknown => WireOutcome::Expired(ReplicaHashesExpired {}),
     };
     ReplicaHashesResponse {
         outcome: Some(encoded),
@@ -58,9 +58,9 @@ pub fn to_response(seen: ReplicaHashes) -> ReplicaHashesResponse {
 
 fn from_response(response: ReplicaHashesResponse) -> ReplicaHashes {
     match response.outcome {
-        Some(Said::Hashes(mark)) => decode_hashes(&mark).unwrap_or(ReplicaHashes::Unknown),
-        Some(Said::Behind(_)) => ReplicaHashes::Behind,
-        Some(Said::Expired(_)) | None => ReplicaHashes::Unknown,
+        Some(WireOutcome::Hashes(mark)) => decode_hashes(&mark).unwrap_or(ReplicaHashes::Unknown),
+        Some(WireOutcome::Behind(_)) => ReplicaHashes::Behind,
+        Some(WireOutcome::Expired(_)) | None => ReplicaHashes::Unknown,
     }
 }
 

@@ -20,10 +20,10 @@ impl ControlHandler {
         request: &AbandonCellRequest,
     ) -> Result<AbandonCellResponse, Refusal> {
         self.read_barrier().await?;
-        let parts = self.proposer.state().latest();
-        let id = find_cell(&parts, &request.cell)?;
-        if let Some(cell) = parts.cells.get(&id) {
-            self.check_quorum_lost(&parts, cell).await?;
+        let state = self.proposer.state().latest();
+        let id = find_cell(&state, &request.cell)?;
+        if let Some(cell) = state.cells.get(&id) {
+            self.check_quorum_lost(&state, cell).await?;
         }
         self.submit(ControlCommand::GiveUpCell(AbandonCell {
             request_id: RequestId::new(&request.request_id)
@@ -38,7 +38,7 @@ impl ControlHandler {
 
     async fn check_quorum_lost(
         &self,
-        parts: &ControlState,
+        state: &ControlState,
         cell: &CellRecord,
     ) -> Result<(), Refusal> {
         let reachable = self.cells.reachable_voters(cell).await;
@@ -46,7 +46,7 @@ impl ControlHandler {
         if there * 2 <= all {
             return Ok(());
         }
-        let names = reachable.iter().filter_map(|id| parts.nodes.get(id));
+        let names = reachable.iter().filter_map(|id| state.nodes.get(id));
         let names: Vec<&str> = names.map(|node| node.name.as_str()).collect();
         let message = format!(
             "cannot abandon cell {}: {there} of its {all} voters are reachable ({}), which is a quorum",
@@ -59,11 +59,11 @@ impl ControlHandler {
 
 /// Looks up a cell by name. Includes abandoned cells, because a retry may arrive after the cell was
 /// abandoned.
-fn find_cell(parts: &ControlState, name: &str) -> Result<CellId, Refusal> {
-    let mut all = parts.cells.keys().chain(parts.abandoned_cells.keys());
-    let found = all.find(|id| parts.cell_name(**id) == name);
+fn find_cell(state: &ControlState, name: &str) -> Result<CellId, Refusal> {
+    let mut all = state.cells.keys().chain(state.abandoned_cells.keys());
+    let found = all.find(|id| state.cell_name(**id) == name);
     found.copied().ok_or_else(|| {
-        let names: Vec<&str> = parts.cells.values().map(|cell| &*cell.name).collect();
+        let names: Vec<&str> = state.cells.values().map(|cell| &*cell.name).collect();
         field_invalid(
             "cell",
             format!("{name} does not exist; known cells: {}", names.join(", ")),

@@ -111,7 +111,7 @@ pub(super) fn control_error(error: &ControlError) -> Refusal {
 
 /// Converts a failed operator command to a refusal. The state machine identifies nodes by ID, but
 /// operators know them by name.
-pub(super) fn operator_error(error: &ControlError, parts: &ControlState) -> Refusal {
+pub(super) fn operator_error(error: &ControlError, state: &ControlState) -> Refusal {
     use ControlRefusal as C;
     let mut reported = control_error(error);
     let ControlError::Refused(refused) = error else {
@@ -129,7 +129,7 @@ pub(super) fn operator_error(error: &ControlError, parts: &ControlState) -> Refu
         _ => return reported,
     };
     for (key, id) in nodes {
-        let name = parts.node_name(id);
+        let name = state.node_name(id);
         // The ID is followed by a space or a colon, which tells node 1 from node 12.
         for end in [' ', ':'] {
             let (by_id, by_name) = (format!("node {id}{end}"), format!("node {name}{end}"));

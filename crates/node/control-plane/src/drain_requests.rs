@@ -51,14 +51,14 @@ impl ControlHandler {
         requested: Option<&api::DrainTarget>,
     ) -> Result<DrainTarget, Refusal> {
         self.read_barrier().await?;
-        let parts = self.proposer.state().latest();
+        let state = self.proposer.state().latest();
         match requested.and_then(|requested| requested.target.as_ref()) {
             Some(api::drain_target::Target::Node(name)) => {
-                find_node(&parts, name).map(DrainTarget::Node)
+                find_node(&state, name).map(DrainTarget::Node)
             }
             Some(api::drain_target::Target::Site(name)) => {
-                let site = site(&parts, name)?;
-                match parts.member_sites().any(|(id, _)| *id == site) {
+                let site = site(&state, name)?;
+                match state.member_sites().any(|(id, _)| *id == site) {
                     true => Ok(DrainTarget::Site(site)),
                     false => Err(field_invalid("site", format!("{name} has no nodes"))),
                 }
@@ -74,10 +74,10 @@ impl ControlHandler {
 }
 
 /// Looks up a site by name.
-pub(super) fn site(parts: &ControlState, name: &str) -> Result<SiteId, Refusal> {
-    let known = parts.sites.keys().find(|site| site.as_str() == name);
+pub(super) fn site(state: &ControlState, name: &str) -> Result<SiteId, Refusal> {
+    let known = state.sites.keys().find(|site| site.as_str() == name);
     known.cloned().ok_or_else(|| {
-        let sites: Vec<&str> = parts.sites.keys().map(SiteId::as_str).collect();
+        let sites: Vec<&str> = state.sites.keys().map(SiteId::as_str).collect();
         field_invalid(
             "site",
             format!("{name} does not exist; known sites: {}", sites.join(", ")),

@@ -20,11 +20,11 @@ pub(super) fn parse_routing_config(text: &str) -> Result<RoutingConfig, Vec<Vali
 /// the cells currently have voters.
 pub(super) fn parse_with_placement(
     text: &str,
-    parts: &ControlState,
+    state: &ControlState,
 ) -> Result<RoutingConfig, Vec<ValidationError>> {
-    requests::config_diff::parse_with_placement(text, |plan| parts.residency_violations(plan))
+    requests::config_diff::parse_with_placement(text, |config| state.residency_violations(config))
 }
 
-pub(super) fn render_routing_config(plan: &RoutingConfig) -> String {
-    codec::routing_toml::render(plan)
+pub(super) fn render_routing_config(config: &RoutingConfig) -> String {
+    codec::routing_toml::render(config)
 }

@@ -182,17 +182,17 @@ impl ControlHandler {
         request: &GetRoutingConfigRequest,
     ) -> Result<GetRoutingConfigResponse, Refusal> {
         self.read_barrier().await?;
-        let parts = self.proposer.state().latest();
+        let state = self.proposer.state().latest();
         let found = match request.version {
-            0 => parts.routing_configs.last(),
-            version => parts
+            0 => state.routing_configs.last(),
+            version => state
                 .routing_configs
                 .iter()
                 .find(|stored| stored.version.0 == version),
         };
         match found {
             Some(stored) => {
-                let toml = encoding::render_routing_config(&stored.plan);
+                let toml = encoding::render_routing_config(&stored.config);
                 Ok(GetRoutingConfigResponse {
                     version: stored.version.0,
                     toml,
@@ -219,13 +219,13 @@ impl ControlHandler {
         let ControlOutcome::Joined { node } = done else {
             return Err(errors::internal("unexpected reply to a join command"));
         };
-        let parts = self.proposer.state().latest();
+        let state = self.proposer.state().latest();
         Ok(JoinResponse {
             cluster_id: cluster.id.to_string(),
             cluster: cluster.name,
             node_id: node.0,
             profile: cluster.profile.to_string(),
-            nodes: parts
+            nodes: state
                 .member_nodes()
                 .map(|(id, node)| convert::node_view(id, node))
                 .collect(),
@@ -253,11 +253,11 @@ impl ControlHandler {
         deadline: Instant,
     ) -> Result<ApplyRoutingConfigResponse, Refusal> {
         self.read_barrier().await?;
-        let parts = self.proposer.state().latest();
-        let current = parts.routing_configs.last().cloned();
+        let state = self.proposer.state().latest();
+        let current = state.routing_configs.last().cloned();
         let version = current.as_ref().map_or(0, |stored| stored.version.0);
-        let plan = match encoding::parse_with_placement(&request.toml, &parts) {
-            Ok(plan) => plan,
+        let config = match encoding::parse_with_placement(&request.toml, &state) {
+            Ok(config) => config,
             Err(errors) => {
                 return Ok(ApplyRoutingConfigResponse {
                     version,
@@ -266,8 +266,10 @@ impl ControlHandler {
                 });
             }
         };
-        let changes =
-            requests::config_diff::summarize(current.as_ref().map(|stored| &*stored.plan), &plan);
+        let changes = requests::config_diff::summarize(
+            current.as_ref().map(|stored| &*stored.config),
+            &config,
+        );
         if request.dry_run {
             return Ok(ApplyRoutingConfigResponse {
                 version,
@@ -276,12 +278,12 @@ impl ControlHandler {
             });
         }
         let by = author_or_default(&request.requested_by);
-        let command = ControlCommand::ApplyPlan(ApplyRoutingConfig {
+        let command = ControlCommand::ApplyRoutingConfig(ApplyRoutingConfig {
             request_id: RequestId::new(&request.request_id)
                 .map_err(convert::invalid_field("request_id"))?,
             by: StaffId::new(by).map_err(convert::invalid_field("requested_by"))?,
             expected: RoutingConfigVersion(request.expected_version),
-            plan: Arc::new(plan),
+            config: Arc::new(config),
         });
         let done = self
             .proposer

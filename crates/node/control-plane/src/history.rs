@@ -26,9 +26,9 @@ impl ControlHandler {
     /// Lists the retained routing configuration versions, newest first.
     pub(super) async fn versions(&self) -> Result<ListRoutingConfigsResponse, Refusal> {
         self.read_barrier().await?;
-        let parts = self.proposer.state().latest();
+        let state = self.proposer.state().latest();
         Ok(ListRoutingConfigsResponse {
-            versions: versions(&parts),
+            versions: versions(&state),
             wall_ms: self.proposer.wall_ms(),
         })
     }
@@ -40,12 +40,12 @@ impl ControlHandler {
         deadline: Instant,
     ) -> Result<RevertRoutingConfigResponse, Refusal> {
         self.read_barrier().await?;
-        let parts = self.proposer.state().latest();
+        let state = self.proposer.state().latest();
         let wanted =
             |stored: &&std::sync::Arc<StoredRoutingConfig>| stored.version.0 == request.to_version;
-        let Some(stored) = parts.routing_configs.iter().find(wanted) else {
+        let Some(stored) = state.routing_configs.iter().find(wanted) else {
             // This may be a retry: reverting to the oldest retained version evicts that version.
-            return match previous_result(&parts, &request) {
+            return match previous_result(&state, &request) {
                 Some(version) => Ok(RevertRoutingConfigResponse {
                     version,
                     ..RevertRoutingConfigResponse::default()
@@ -58,7 +58,7 @@ impl ControlHandler {
         };
         let apply = ApplyRoutingConfigRequest {
             request_id: request.request_id,
-            toml: encoding::render_routing_config(&stored.plan),
+            toml: encoding::render_routing_config(&stored.config),
             expected_version: request.expected_version,
             dry_run: false,
             requested_by: request.requested_by,
@@ -75,8 +75,8 @@ impl ControlHandler {
 }
 
 /// Returns the version created by an earlier request with the same request ID and author, if any.
-fn previous_result(parts: &ControlState, request: &RevertRoutingConfigRequest) -> Option<u64> {
-    let rows = &parts.requests.get(&RequestScope::RoutingConfig)?.records;
+fn previous_result(state: &ControlState, request: &RevertRoutingConfigRequest) -> Option<u64> {
+    let rows = &state.requests.get(&RequestScope::RoutingConfig)?.records;
     let by = author_or_default(&request.requested_by);
     let id = RequestId::new(&request.request_id).ok()?;
     let row = rows
@@ -88,15 +88,17 @@ fn previous_result(parts: &ControlState, request: &RevertRoutingConfigRequest) -
     }
 }
 
-fn versions(parts: &ControlState) -> Vec<RoutingConfigVersion> {
-    let before = std::iter::once(None).chain(parts.routing_configs.iter().map(Some));
-    let listed = parts
+fn versions(state: &ControlState) -> Vec<RoutingConfigVersion> {
+    let before = std::iter::once(None).chain(state.routing_configs.iter().map(Some));
+    let listed = state
         .routing_configs
         .iter()
         .zip(before)
         .map(|(stored, before)| {
             let mut changes = match before {
-                Some(before) => requests::config_diff::summarize(Some(&before.plan), &stored.plan),
+                Some(before) => {
+                    requests::config_diff::summarize(Some(&before.config), &stored.config)
+                }
                 None => Vec::new(),
             };
             let omitted = changes.len().saturating_sub(MAX_CHANGES_LISTED);
@@ -105,8 +107,8 @@ fn versions(parts: &ControlState) -> Vec<RoutingConfigVersion> {
                 version: stored.version.0,
                 applied_wall_ms: stored.wall_ms,
                 applied_by: stored.by.to_string(),
-                queues: count(stored.plan.queues.len()),
-                agents: count(stored.plan.agents.len()),
+                queues: count(stored.config.queues.len()),
+                agents: count(stored.config.agents.len()),
                 changes,
                 changes_omitted: count(omitted),
             }
@@ -130,12 +132,12 @@ mod tests {
 
     use super::*;
 
-    fn stored(version: u64, plan: RoutingConfig) -> Arc<StoredRoutingConfig> {
+    fn stored(version: u64, config: RoutingConfig) -> Arc<StoredRoutingConfig> {
         Arc::new(StoredRoutingConfig {
             version: RoutingConfigVersion(version),
             wall_ms: version * 1_000,
             by: StaffId::new("lin").unwrap(),
-            plan: Arc::new(plan),
+            config: Arc::new(config),
         })
     }
 
@@ -150,11 +152,11 @@ mod tests {
             .agents
             .values_mut()
             .for_each(|agent| agent.capacity += 1);
-        let parts = ControlState {
+        let state = ControlState {
             routing_configs: vec![stored(7, sample()), stored(8, later), stored(9, sample())],
             ..ControlState::default()
         };
-        let listed = versions(&parts);
+        let listed = versions(&state);
         let numbers: Vec<u64> = listed.iter().map(|version| version.version).collect();
         assert_eq!(numbers, [9, 8, 7]);
         assert_eq!(
@@ -180,7 +182,7 @@ mod tests {
 
     #[test]
     fn retry_is_matched_by_request_id_and_author() {
-        let mut parts = ControlState::default();
+        let mut state = ControlState::default();
         let row = ControlRequestRecord {
             principal: "lin".to_owned(),
             request_id: RequestId::new("r-1").unwrap(),
@@ -192,14 +194,14 @@ mod tests {
             },
         };
         let rows = ControlRequestTable { records: vec![row] };
-        parts.requests.insert(RequestScope::RoutingConfig, rows);
-        let lookup = |id: &str, staff: &str| {
+        state.requests.insert(RequestScope::RoutingConfig, rows);
+        let lookup = |id: &str, operator: &str| {
             let request = RevertRoutingConfigRequest {
                 request_id: id.to_owned(),
-                requested_by: staff.to_owned(),
+                requested_by: operator.to_owned(),
                 ..RevertRoutingConfigRequest::default()
             };
-            previous_result(&parts, &request)
+            previous_result(&state, &request)
         };
         assert_eq!(lookup("r-1", "lin"), Some(17));
         assert_eq!(lookup("r-2", "lin"), None);

@@ -25,14 +25,14 @@ use super::handler::{ControlHandler, author_or_default};
 impl ControlHandler {
     pub(super) async fn layout(&self) -> Result<GetLayoutResponse, Refusal> {
         self.read_barrier().await?;
-        let parts = self.proposer.state().latest();
-        let after = with_staged(&parts);
-        let layouts = &parts.layouts;
-        let cells = parts.cells.iter().map(|(id, cell)| CellLayout {
+        let state = self.proposer.state().latest();
+        let after = with_staged(&state);
+        let layouts = &state.layouts;
+        let cells = state.cells.iter().map(|(id, cell)| CellLayout {
             cell: cell.name.clone(),
             home: cell.home.to_string(),
             sites: site_names(cell.members.keys()),
-            target_sites: site_names(desired_members(&parts, *id).keys()),
+            target_sites: site_names(desired_members(&state, *id).keys()),
             staged_sites: after.as_ref().map_or_else(Vec::new, |after| {
                 site_names(desired_members(after, *id).keys())
             }),
@@ -42,7 +42,7 @@ impl ControlHandler {
             version: layouts.version(),
             staged_version: layouts.staged.as_ref().map_or(0, |staged| staged.version),
             cells: cells.collect(),
-            history: history.map(|layout| version(&parts, layout)).collect(),
+            history: history.map(|layout| version(&state, layout)).collect(),
             wall_ms: self.proposer.wall_ms(),
         })
     }
@@ -52,10 +52,10 @@ impl ControlHandler {
         request: &StageLayoutRequest,
     ) -> Result<StageLayoutResponse, Refusal> {
         self.read_barrier().await?;
-        let parts = self.proposer.state().latest();
+        let state = self.proposer.state().latest();
         let change = match &request.change {
             Some(Change::Assign(votes)) => LayoutChange::Assign {
-                cell: cell(&parts, &votes.cell)?,
+                cell: cell(&state, &votes.cell)?,
                 sites: sites(&votes.sites)?,
             },
             Some(Change::Restore(version)) => LayoutChange::Restore { version: *version },
@@ -95,10 +95,10 @@ fn site_names<'a>(sites: impl Iterator<Item = &'a SiteId>) -> Vec<String> {
     sites.map(ToString::to_string).collect()
 }
 
-fn version(parts: &ControlState, layout: &Layout) -> LayoutVersion {
+fn version(state: &ControlState, layout: &Layout) -> LayoutVersion {
     let votes = layout.voter_sites.iter().filter_map(|(id, sites)| {
         Some(CellVoterSites {
-            cell: parts.cells.get(id)?.name.clone(),
+            cell: state.cells.get(id)?.name.clone(),
             sites: site_names(sites.iter()),
         })
     });
@@ -110,11 +110,11 @@ fn version(parts: &ControlState, layout: &Layout) -> LayoutVersion {
     }
 }
 
-fn cell(parts: &ControlState, name: &str) -> Result<CellId, Refusal> {
-    let mut cells = parts.cells.iter();
+fn cell(state: &ControlState, name: &str) -> Result<CellId, Refusal> {
+    let mut cells = state.cells.iter();
     let found = cells.find(|(_, cell)| cell.name == name);
     found.map(|(id, _)| *id).ok_or_else(|| {
-        let names: Vec<&str> = parts.cells.values().map(|cell| &*cell.name).collect();
+        let names: Vec<&str> = state.cells.values().map(|cell| &*cell.name).collect();
         field_invalid(
             "cell",
             format!("{name} does not exist; known cells: {}", names.join(", ")),

@@ -38,12 +38,12 @@ impl Reconciler {
             }
             let here = self.paused_in(new).await;
             let here = here.ok_or("the new cell did not report its paused queues")?;
-            let acts = pause_actions(&elsewhere, &here, &mut ours);
-            if acts.is_empty() {
+            let actions = pause_actions(&elsewhere, &here, &mut ours);
+            if actions.is_empty() {
                 return Ok(());
             }
             // Run concurrently, because each action costs a round trip and a commit.
-            let pending = acts
+            let pending = actions
                 .into_iter()
                 .map(|action| self.apply_pause_action(new, action));
             for outcome in join_all(pending).await {
@@ -90,8 +90,8 @@ impl Reconciler {
     /// Returns the queues that supervisors have paused in the running cells, omitting those that
     /// are no longer in the routing configuration.
     async fn paused_in_running_cells(&self, new: CellId) -> Result<PausedQueues, String> {
-        let parts = self.proposer.state().latest();
-        let others = parts.cells.iter();
+        let state = self.proposer.state().latest();
+        let others = state.cells.iter();
         let others = others.filter(|(id, cell)| cell.running && **id != new);
         let requests = others.map(|(id, cell)| async move {
             match self.paused_in(*id).await {
@@ -107,9 +107,9 @@ impl Reconciler {
         if !result.iter().any(Result::is_ok) && result.contains(&Err(true)) {
             return Err("no running cell reported its paused queues".to_owned());
         }
-        let plan = parts.routing_configs.last().map(|stored| &stored.plan);
+        let config = state.routing_configs.last().map(|stored| &stored.config);
         let is_configured = |queue: &str| {
-            let mut known = plan.into_iter().flat_map(|plan| plan.queues.keys());
+            let mut known = config.into_iter().flat_map(|config| config.queues.keys());
             known.any(|known| known.as_str() == queue)
         };
         let mut all = PausedQueues::new();

@@ -100,10 +100,10 @@ pub struct ReconcilerState {
 impl ReconcilerState {
     /// Returns true if an earlier pass found nothing to do for the same inputs. The next action
     /// depends only on these inputs.
-    fn was_idle(&self, parts: &Arc<ControlState>, observed: &ControlObservation) -> bool {
+    fn was_idle(&self, state: &Arc<ControlState>, observed: &ControlObservation) -> bool {
         let last_idle = self.last_idle.as_ref();
         last_idle.is_some_and(|(then, last_observed)| {
-            Arc::ptr_eq(then, parts) && last_observed == observed
+            Arc::ptr_eq(then, state) && last_observed == observed
         })
     }
 }
@@ -153,15 +153,15 @@ impl Reconciler {
     /// Runs the next action. Returns true if there was one and it succeeded.
     async fn run_next_action(&mut self) -> bool {
         let observed = self.observe().await;
-        let parts = self.proposer.state().latest();
-        let next = match self.memo.was_idle(&parts, &observed) {
+        let state = self.proposer.state().latest();
+        let next = match self.memo.was_idle(&state, &observed) {
             true => None,
-            false => step::next(&parts, &observed),
+            false => step::next(&state, &observed),
         };
         let Some(action) = next else {
-            self.memo.last_idle = Some((Arc::clone(&parts), observed));
+            self.memo.last_idle = Some((Arc::clone(&state), observed));
             self.remove_bootstrap_file(
-                parts.cluster.is_some() && !parts.routing_configs.is_empty(),
+                state.cluster.is_some() && !state.routing_configs.is_empty(),
             )
             .await;
             return false;
@@ -261,15 +261,15 @@ impl Reconciler {
     /// If `from` was given up after losing its quorum, it cannot list the customers with open
     /// conversations, so the cells that served the region earlier supply that list.
     async fn move_region(&self, region: SiteId, from: CellId, to: CellId) -> Result<(), String> {
-        let parts = self.proposer.state().latest();
+        let state = self.proposer.state().latest();
         let give = |former_owner| HandOverRegionRequest {
             region: region.to_string(),
             to: to.0,
             former_owner,
         };
-        let result = match parts.is_abandoned(from) {
+        let result = match state.is_abandoned(from) {
             true => {
-                for cell in parts.previous_owners(&region, to) {
+                for cell in state.previous_owners(&region, to) {
                     let reply = self.cells.call_leader(cell, give(true)).await;
                     reply.map_err(|refusal| refusal.message)?;
                 }
@@ -292,9 +292,9 @@ impl Reconciler {
     /// Returns the cells that are not yet marked as running and whose leader has replicated to
     /// every member.
     async fn cells_ready_to_run(&self) -> BTreeSet<CellId> {
-        let parts = self.proposer.state().latest();
+        let state = self.proposer.state().latest();
         let mut complete = BTreeSet::new();
-        for (id, _) in parts.cells.iter().filter(|(_, cell)| !cell.running) {
+        for (id, _) in state.cells.iter().filter(|(_, cell)| !cell.running) {
             if self.cells.all_members_replicated(*id).await {
                 complete.insert(*id);
             }
@@ -304,10 +304,10 @@ impl Reconciler {
 
     /// Returns the current voters of each cell that has a pending membership change.
     async fn cell_voters(&mut self) -> BTreeMap<CellId, BTreeSet<u64>> {
-        let parts = self.proposer.state().latest();
+        let state = self.proposer.state().latest();
         let mut found = BTreeMap::new();
-        let changing = self.memo.changing.get_or_compute(&parts, |parts| {
-            let placed = step::pending_placements(parts);
+        let changing = self.memo.changing.get_or_compute(&state, |state| {
+            let placed = step::pending_placements(state);
             placed.map(|placed| placed.cell).collect()
         });
         for cell in changing {
@@ -372,12 +372,12 @@ impl Reconciler {
     }
 
     fn member(&self, node: NodeId) -> Option<Member> {
-        let parts = self.proposer.state().latest();
-        let found = parts.nodes.get(&node)?;
+        let state = self.proposer.state().latest();
+        let found = state.nodes.get(&node)?;
         // Replication starts immediately, so set the address here to avoid racing with the address
         // watcher.
         self.directory.set(node.0, found.addresses.peer.clone());
-        member(&parts, node)
+        member(&state, node)
     }
 
     fn bootstrap_command(&self) -> Result<ControlCommand, String> {
@@ -386,7 +386,7 @@ impl Reconciler {
             .as_ref()
             .ok_or("this node did not bootstrap the cluster")?;
         let site = SiteId::new(&self.identity.site).map_err(|error| error.to_string())?;
-        Ok(ControlCommand::Found(BootstrapCluster {
+        Ok(ControlCommand::Bootstrap(BootstrapCluster {
             cluster: ClusterId::new(&self.identity.cluster_id)
                 .map_err(|error| error.to_string())?,
             cluster_name: bootstrap.cluster_name.clone(),
@@ -408,13 +408,13 @@ impl Reconciler {
             .bootstrap
             .as_ref()
             .ok_or("this node did not bootstrap the cluster")?;
-        let plan = encoding::parse_routing_config(&bootstrap.floor)
+        let config = encoding::parse_routing_config(&bootstrap.floor)
             .map_err(|_| "the initial routing configuration is invalid")?;
-        Ok(ControlCommand::ApplyPlan(ApplyRoutingConfig {
+        Ok(ControlCommand::ApplyRoutingConfig(ApplyRoutingConfig {
             request_id: request_id("first-plan")?,
             by: system_author()?,
             expected: RoutingConfigVersion(0),
-            plan: Arc::new(plan),
+            config: Arc::new(config),
         }))
     }
 

@@ -49,13 +49,13 @@ impl ControlHandler {
 
 /// Looks up a node by name. Prefers a current member and falls back to the last removed node with
 /// that name, because a retry may arrive after the removal.
-pub(super) fn find_node(parts: &ControlState, name: &str) -> Result<NodeId, Refusal> {
+pub(super) fn find_node(state: &ControlState, name: &str) -> Result<NodeId, Refusal> {
     let find_metric = || {
-        let nodes = parts.nodes.iter();
+        let nodes = state.nodes.iter();
         nodes.filter(|(_, node)| node.name.as_str() == name)
     };
-    let living = find_metric().find(|(_, node)| node.removed_wall_ms.is_none());
-    let found = living
+    let member = find_metric().find(|(_, node)| node.removed_wall_ms.is_none());
+    let found = member
         .or_else(|| find_metric().next_back())
         .map(|(id, _)| *id);
     found.ok_or_else(|| {
@@ -71,7 +71,7 @@ pub(super) fn voter_replacements(
     before: &ControlState,
     after: &ControlState,
 ) -> Vec<VoterReplacement> {
-    let voters = |parts| control_voters(parts).into_values().collect::<BTreeSet<_>>();
+    let voters = |state| control_voters(state).into_values().collect::<BTreeSet<_>>();
     let of_control = voters(after).difference(&voters(before)).copied().collect();
     let mut votes = vec![(CONTROL_NAME, of_control)];
     for (id, cell) in &after.cells {

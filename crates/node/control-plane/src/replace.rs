@@ -61,10 +61,10 @@ impl ControlHandler {
 
 /// Returns the nodes of a site, each with a flag that is true if it is being decommissioned.
 fn site_nodes<'p>(
-    parts: &'p ControlState,
+    state: &'p ControlState,
     site: &'p SiteId,
 ) -> impl Iterator<Item = (NodeId, bool)> + 'p {
-    let nodes = parts.member_nodes();
+    let nodes = state.member_nodes();
     let nodes = nodes.filter(move |(_, node)| node.site == *site);
     nodes.map(|(id, node)| (id, !node.is_active()))
 }

@@ -69,31 +69,31 @@ impl SiteMonitor {
                     return;
                 }
             }
-            let parts = self.proposer.state().latest();
-            let (evaluated, silent) = match self.is_all_healthy(&parts) {
+            let control = self.proposer.state().latest();
+            let (evaluated, silent) = match self.is_all_healthy(&control) {
                 true => (None, Some(BTreeSet::new())),
                 false => {
-                    let reachability = self.reachability(&parts).await;
+                    let reachability = self.reachability(&control).await;
                     (
-                        assess_sites(&parts, &reachability),
-                        unreachable_nodes(&parts, &reachability),
+                        assess_sites(&control, &reachability),
+                        unreachable_nodes(&control, &reachability),
                     )
                 }
             };
             let now_ms = millis(started.elapsed());
             let now = self.proposer.now();
-            for (site, state) in debouncer.due(&parts, evaluated.as_ref(), now) {
+            for (site, state) in debouncer.due(&control, evaluated.as_ref(), now) {
                 self.declare_site(site, state).await;
             }
-            for (node, absent) in absence_tracker.due(&parts, silent.as_ref(), now_ms) {
+            for (node, absent) in absence_tracker.due(&control, silent.as_ref(), now_ms) {
                 self.declare_node(node, absent).await;
             }
-            for site in failback.due(&parts, now_ms) {
-                self.fail_back(&parts, site).await;
+            for site in failback.due(&control, now_ms) {
+                self.fail_back(&control, site).await;
             }
-            if let Some(own) = parts.nodes.get(&self.node)
+            if let Some(own) = control.nodes.get(&self.node)
                 && let Some(rtts) =
-                    rtt_tracker.due(&parts, &self.observations.rtts_by_site(&own.site), now_ms)
+                    rtt_tracker.due(&control, &self.observations.rtts_by_site(&own.site), now_ms)
             {
                 self.record_rtts(rtts).await;
             }
@@ -115,21 +115,21 @@ impl SiteMonitor {
         node == self.node || self.forwarder.is_connected(node.0)
     }
 
-    fn is_all_healthy(&self, parts: &ControlState) -> bool {
-        let all_up = parts
+    fn is_all_healthy(&self, state: &ControlState) -> bool {
+        let all_up = state
             .member_sites()
             .all(|(_, site)| site.state == SiteState::Up);
-        all_up && parts.member_nodes().all(|(id, _)| self.can_reach(id))
+        all_up && state.member_nodes().all(|(id, _)| self.can_reach(id))
     }
 
     /// Collects the set of reachable nodes from one node per site: this node for its own site, and
     /// the first connected node for every other site.
-    async fn reachability(&self, parts: &ControlState) -> Reachability {
+    async fn reachability(&self, state: &ControlState) -> Reachability {
         let mut reporters: BTreeMap<&SiteId, NodeId> = BTreeMap::new();
-        for (id, node) in parts.member_nodes().filter(|(id, _)| self.can_reach(*id)) {
+        for (id, node) in state.member_nodes().filter(|(id, _)| self.can_reach(*id)) {
             reporters.entry(&node.site).or_insert(id);
         }
-        if let Some(own) = parts.nodes.get(&self.node) {
+        if let Some(own) = state.nodes.get(&self.node) {
             reporters.insert(&own.site, self.node);
         }
         let answers = reporters.into_iter().map(|(site, node)| async move {
@@ -150,11 +150,11 @@ impl SiteMonitor {
 
     /// Lets leadership return to a recovered site, as `antiphon site resume` would. Takes effect
     /// once each time the site is declared up.
-    async fn fail_back(&self, parts: &ControlState, site: SiteId) {
+    async fn fail_back(&self, state: &ControlState, site: SiteId) {
         let name = site.to_string();
         // A site name may be too long for a request ID, so use the site's index instead.
-        let at = parts.sites.range(..&site).count();
-        let since = parts.sites.get(&site).map_or(0, |site| site.since_wall_ms);
+        let at = state.sites.range(..&site).count();
+        let since = state.sites.get(&site).map_or(0, |site| site.since_wall_ms);
         let request_id = request_id(&format!("failback-{at}-{since}"));
         let (Ok(request_id), Ok(by)) = (request_id, system_author()) else {
             return;
@@ -201,8 +201,8 @@ impl SiteMonitor {
 
 /// Adds each site's health to the per-site statistics in `views`. `isolated` is this node's site if
 /// this node cannot reach a quorum.
-pub fn add_site_health(parts: &ControlState, isolated: Option<&str>, views: &mut Vec<SiteView>) {
-    for (id, site) in parts.member_sites() {
+pub fn add_site_health(control: &ControlState, isolated: Option<&str>, views: &mut Vec<SiteView>) {
+    for (id, site) in control.member_sites() {
         let at = views.binary_search_by(|view| view.site.as_str().cmp(id.as_str()));
         let at = at.unwrap_or_else(|at| {
             let site = id.to_string();

@@ -89,48 +89,48 @@ pub(crate) struct NewCell {
 }
 
 /// Returns the next action, or `None` if there is nothing to do.
-pub(crate) fn next(parts: &ControlState, observed: &ControlObservation) -> Option<ReconcileAction> {
-    if parts.cluster.is_none() {
+pub(crate) fn next(state: &ControlState, observed: &ControlObservation) -> Option<ReconcileAction> {
+    if state.cluster.is_none() {
         return observed.bootstrapping.then_some(ReconcileAction::Bootstrap);
     }
-    if parts.routing_configs.is_empty() && observed.bootstrapping {
+    if state.routing_configs.is_empty() && observed.bootstrapping {
         return Some(ReconcileAction::ApplyInitialRoutingConfig);
     }
-    next_learner_change(parts, observed)
-        .or_else(|| voters(parts, observed))
-        .or_else(|| cell(parts, observed))
-        .or_else(|| mark_cell_running(parts, observed))
-        .or_else(|| record_placement(parts, observed))
-        .or_else(|| removable_node(parts, observed))
+    next_learner_change(state, observed)
+        .or_else(|| voters(state, observed))
+        .or_else(|| cell(state, observed))
+        .or_else(|| mark_cell_running(state, observed))
+        .or_else(|| record_placement(state, observed))
+        .or_else(|| removable_node(state, observed))
         .or_else(|| move_agents(observed))
-        .or_else(|| region(parts, observed))
+        .or_else(|| region(state, observed))
 }
 
 fn next_learner_change(
-    parts: &ControlState,
+    state: &ControlState,
     observed: &ControlObservation,
 ) -> Option<ReconcileAction> {
     let member = |id: u64| observed.voters.contains(&id) || observed.learners.contains(&id);
-    let missing = parts
+    let missing = state
         .member_nodes()
         .map(|(id, _)| id)
         .find(|id| !member(id.0) && !observed.in_backoff.contains(&id.0));
     if let Some(node) = missing {
         return Some(ReconcileAction::AddLearner(node));
     }
-    let living = |id: u64| parts.member_nodes().any(|(node, _)| node.0 == id);
+    let is_member = |id: u64| state.member_nodes().any(|(node, _)| node.0 == id);
     let removable_node = observed
         .learners
         .iter()
-        .find(|id| !living(**id) && !observed.in_backoff.contains(*id))?;
+        .find(|id| !is_member(**id) && !observed.in_backoff.contains(*id))?;
     Some(ReconcileAction::RemoveLearner(NodeId(*removable_node)))
 }
 
 /// Gives the control group one voter per site once there are three sites. Until then the bootstrap
 /// node is the only voter, because a second voter without a third would only add a way to lose the
 /// quorum.
-fn voters(parts: &ControlState, observed: &ControlObservation) -> Option<ReconcileAction> {
-    let wanted: BTreeSet<u64> = control_voters(parts).values().map(|node| node.0).collect();
+fn voters(state: &ControlState, observed: &ControlObservation) -> Option<ReconcileAction> {
+    let wanted: BTreeSet<u64> = control_voters(state).values().map(|node| node.0).collect();
     if wanted.len() < VOTING_SITES_MIN || (wanted == observed.voters && !observed.is_joint) {
         return None;
     }
@@ -143,46 +143,46 @@ fn voters(parts: &ControlState, observed: &ControlObservation) -> Option<Reconci
 
 /// Creates a cell for each site, starting with the sites that have a control group voter, or one
 /// shared cell in a single-cell cluster.
-fn cell(parts: &ControlState, observed: &ControlObservation) -> Option<ReconcileAction> {
-    let voters = control_voters(parts);
+fn cell(state: &ControlState, observed: &ControlObservation) -> Option<ReconcileAction> {
+    let voters = control_voters(state);
     let wanted: BTreeSet<u64> = voters.values().map(|node| node.0).collect();
     if voters.len() < VOTING_SITES_MIN || wanted != observed.voters {
         return None;
     }
     let (oldest, _) = voters.iter().min_by_key(|(_, node)| **node)?;
-    let cluster = parts.cluster.as_ref()?;
+    let cluster = state.cluster.as_ref()?;
     if cluster.one_cell {
-        return parts.cells.is_empty().then(|| {
+        return state.cells.is_empty().then(|| {
             ReconcileAction::CreateCell(NewCell {
-                name: parts.next_cell.name(),
+                name: state.next_cell.name(),
                 home: oldest.clone(),
                 members: voters.clone(),
             })
         });
     }
-    let mut sites: Vec<(NodeId, SiteId)> = candidate_members(parts)
+    let mut sites: Vec<(NodeId, SiteId)> = candidate_members(state)
         .into_iter()
         .map(|(site, node)| (node, site))
         .collect();
     sites.sort_by_key(|(node, site)| (!voters.contains_key(site), *node));
-    let home_response = |site: &SiteId| parts.cells.values().any(|cell| cell.home == *site);
+    let home_response = |site: &SiteId| state.cells.values().any(|cell| cell.home == *site);
     let mut without = sites.into_iter().filter(|(_, site)| !home_response(site));
     let (home, members) = without.find_map(|(_, home)| {
-        let members = new_cell_members(parts, &home)?;
+        let members = new_cell_members(state, &home)?;
         Some((home, members))
     })?;
     Some(ReconcileAction::CreateCell(NewCell {
-        name: parts.next_cell.name(),
+        name: state.next_cell.name(),
         members,
         home,
     }))
 }
 
 fn mark_cell_running(
-    parts: &ControlState,
+    state: &ControlState,
     observed: &ControlObservation,
 ) -> Option<ReconcileAction> {
-    let found = parts
+    let found = state
         .cells
         .iter()
         .find(|(id, cell)| !cell.running && observed.ready_cells.contains(id));
@@ -190,10 +190,10 @@ fn mark_cell_running(
 }
 
 /// Returns the desired voters of each running cell whose voters need to change.
-pub(crate) fn pending_placements(parts: &ControlState) -> impl Iterator<Item = PlaceCell> + '_ {
-    let running_cells = parts.cells.iter().filter(|(_, cell)| cell.running);
+pub(crate) fn pending_placements(state: &ControlState) -> impl Iterator<Item = PlaceCell> + '_ {
+    let running_cells = state.cells.iter().filter(|(_, cell)| cell.running);
     running_cells.filter_map(|(id, cell)| {
-        let wanted = desired_placement(parts, *id);
+        let wanted = desired_placement(state, *id);
         let is_current =
             wanted.members == cell.members && wanted.secondary_voters == cell.secondary_voters;
         (!is_current).then_some(wanted)
@@ -201,14 +201,14 @@ pub(crate) fn pending_placements(parts: &ControlState) -> impl Iterator<Item = P
 }
 
 fn record_placement(
-    parts: &ControlState,
+    state: &ControlState,
     observed: &ControlObservation,
 ) -> Option<ReconcileAction> {
     let votes = |wanted: &PlaceCell| {
         let voters: BTreeSet<u64> = wanted.voters().map(|node| node.0).collect();
         observed.cell_voters.get(&wanted.cell) == Some(&voters)
     };
-    pending_placements(parts)
+    pending_placements(state)
         .find(votes)
         .map(ReconcileAction::PlaceCell)
 }
@@ -220,17 +220,17 @@ fn move_agents(observed: &ControlObservation) -> Option<ReconcileAction> {
 
 /// Moves a site's customers to that site's own cell, when the site joined later and its customers
 /// are still routed to another cell.
-fn region(parts: &ControlState, observed: &ControlObservation) -> Option<ReconcileAction> {
-    let (region, from, to) = parts
+fn region(state: &ControlState, observed: &ControlObservation) -> Option<ReconcileAction> {
+    let (region, from, to) = state
         .region_to_move()
         .filter(|_| !observed.region_move_backoff)?;
     Some(ReconcileAction::MoveRegion { region, from, to })
 }
 
-fn removable_node(parts: &ControlState, observed: &ControlObservation) -> Option<ReconcileAction> {
+fn removable_node(state: &ControlState, observed: &ControlObservation) -> Option<ReconcileAction> {
     let votes =
-        |id: NodeId| observed.voters.contains(&id.0) || cells_of_node(parts, id).next().is_some();
-    let mut leaving = parts.member_nodes().filter(|(_, node)| !node.is_active());
+        |id: NodeId| observed.voters.contains(&id.0) || cells_of_node(state, id).next().is_some();
+    let mut leaving = state.member_nodes().filter(|(_, node)| !node.is_active());
     let (id, _) = leaving.find(|(id, _)| !votes(*id))?;
     Some(ReconcileAction::RemoveNode(id))
 }

@@ -192,9 +192,9 @@ fn removed_node_leaves_the_group_even_if_unresponsive() {
 fn late_site_gets_a_cell_only_when_three_sites_are_up() {
     let mut cluster = TestCluster::with_three_sites().with_main_cell();
     cluster.apply(ControlCommand::CellRunning { cell: CellId(1) });
-    let mut parts = cluster.control.state().clone();
-    parts.cluster.as_mut().unwrap().one_cell = false;
-    cluster.control = ControlStateMachine::from_state(parts);
+    let mut control = cluster.control.state().clone();
+    control.cluster.as_mut().unwrap().one_cell = false;
+    cluster.control = ControlStateMachine::from_state(control);
     let declare = |state| ControlCommand::SetSiteState {
         site: site("iad"),
         state,

@@ -49,7 +49,7 @@ impl TestCluster {
             control: ControlStateMachine::new(),
             index: 0,
         };
-        cluster.apply(ControlCommand::Found(BootstrapCluster {
+        cluster.apply(ControlCommand::Bootstrap(BootstrapCluster {
             cluster: ClusterId::new("c").unwrap(),
             cluster_name: "test".to_owned(),
             profile: TimingProfile::Lan,

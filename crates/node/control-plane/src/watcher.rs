@@ -34,21 +34,21 @@ pub async fn sync_peer_addresses(
 ) {
     loop {
         {
-            let parts = control.latest_and_mark_seen();
-            for (id, node) in &parts.nodes {
+            let state = control.latest_and_mark_seen();
+            for (id, node) in &state.nodes {
                 match node.removed_wall_ms {
                     None if id.0 != local_id => directory.set(id.0, node.addresses.peer.clone()),
                     None => {}
                     Some(_) => directory.remove(id.0),
                 }
             }
-            if parts.cluster.is_some() {
-                let living: Vec<u64> = parts.member_nodes().map(|(id, _)| id.0).collect();
+            if state.cluster.is_some() {
+                let members: Vec<u64> = state.member_nodes().map(|(id, _)| id.0).collect();
                 directory.set_members(Members {
-                    active: living.iter().copied().collect(),
-                    highest_id: parts.nodes.keys().map(|id| id.0).max().unwrap_or(0),
+                    active: members.iter().copied().collect(),
+                    highest_id: state.nodes.keys().map(|id| id.0).max().unwrap_or(0),
                 });
-                forwarder.set_peers(&living);
+                forwarder.set_peers(&members);
             }
         }
         tokio::select! {
@@ -72,8 +72,8 @@ pub async fn announce(
     let announce_loop = async {
         loop {
             let outdated = {
-                let parts = control.latest_and_mark_seen();
-                let node = parts.nodes.get(&NodeId(local_id)).filter(|node| {
+                let state = control.latest_and_mark_seen();
+                let node = state.nodes.get(&NodeId(local_id)).filter(|node| {
                     node.addresses.api != advertised.api
                         || node.addresses.peer != advertised.peer
                         || node.software_version != control_state::VERSION

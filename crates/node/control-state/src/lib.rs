@@ -58,7 +58,7 @@ impl ControlStateWatch {
         &mut self,
         mut wanted: impl FnMut(&ControlState) -> bool,
     ) -> Result<Arc<ControlState>, RecvError> {
-        let found = self.states.wait_for(|parts| wanted(parts)).await?;
+        let found = self.states.wait_for(|state| wanted(state)).await?;
         Ok(Arc::clone(&found))
     }
 }

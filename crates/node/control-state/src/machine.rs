@@ -29,7 +29,7 @@ pub struct ControlMachine {
 /// configuration.
 pub fn control_machine() -> (ControlMachine, ControlStateWatch, RoutingConfigWatch) {
     let (state, states) = watch::channel(Arc::default());
-    let (routing_config, plans) = watch::channel(None);
+    let (routing_config, config_watch) = watch::channel(None);
     let clock = Arc::<ControlClock>::default();
     let states = ControlStateWatch {
         states,
@@ -43,7 +43,7 @@ pub fn control_machine() -> (ControlMachine, ControlStateWatch, RoutingConfigWat
             routing_config,
         },
         states,
-        plans,
+        config_watch,
     )
 }
 
@@ -52,11 +52,11 @@ impl ControlMachine {
         self.state
             .send_replace(Arc::new(self.control.state().clone()));
         let newest = self.control.routing_config();
-        self.routing_config.send_if_modified(|plan| {
-            let changed =
-                plan.as_ref().map(|plan| plan.version) != newest.as_ref().map(|plan| plan.version);
+        self.routing_config.send_if_modified(|current| {
+            let changed = current.as_ref().map(|current| current.version)
+                != newest.as_ref().map(|current| current.version);
             if changed {
-                *plan = newest;
+                *current = newest;
             }
             changed
         });
@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     fn replica_halts_with_upgrade_advice_on_command_from_newer_release() {
-        let (mut machine, _states, _plans) = control_machine();
+        let (mut machine, _states, _configs) = control_machine();
         // Encodes only the format and a state machine version. A command that this release does not
         // know decodes as absent.
         let newer = [8, 1, 32, NEWEST_VERSION.0 as u8 + 1];

@@ -63,7 +63,7 @@ impl NodeStatusSource for StubNode {
         Err(errors::not_leader(None))
     }
 
-    async fn store_spool_copy(&self, _kept: SpoolRecord) -> Result<SpoolResponse, Refusal> {
+    async fn store_spool_copy(&self, _record: SpoolRecord) -> Result<SpoolResponse, Refusal> {
         std::future::pending().await
     }
 
@@ -226,7 +226,7 @@ pub(super) struct ForwardFixture {
 
 impl ForwardFixture {
     pub(super) fn new() -> Self {
-        let mut parts = ControlState::default();
+        let mut state = ControlState::default();
         let site = |at: usize| SiteId::new(SITES[at]).unwrap();
         for (at, name) in SITES.iter().enumerate() {
             let node = NodeRecord {
@@ -246,7 +246,7 @@ impl ForwardFixture {
                 absent: false,
                 removed_wall_ms: None,
             };
-            parts.nodes.insert(NodeId(at as u64 + 1), node);
+            state.nodes.insert(NodeId(at as u64 + 1), node);
         }
         let members = (0..SITES.len())
             .map(|at| (site(at), NodeId(at as u64 + 1)))
@@ -258,10 +258,10 @@ impl ForwardFixture {
             secondary_voters: BTreeMap::new(),
             running: true,
         };
-        parts.cells.insert(CellId(MAIN), cell);
+        state.cells.insert(CellId(MAIN), cell);
         Self {
             env: memory::env(3),
-            control: watch::Sender::new(Arc::new(parts)),
+            control: watch::Sender::new(Arc::new(state)),
             directory: Directory::new(),
             stop: CancellationToken::new().drop_guard(),
             servers: Vec::new(),
@@ -633,8 +633,8 @@ async fn removed_node_is_disconnected_and_refused() {
     let opened = forwarder.open(attach_request()).await.unwrap();
     let mut stream = TestClient::new(opened, &fixture.env.edge);
     assert!(stream.down.recv().await.is_some());
-    fixture.control.send_modify(|parts| {
-        let nodes = &mut Arc::make_mut(parts).nodes;
+    fixture.control.send_modify(|state| {
+        let nodes = &mut Arc::make_mut(state).nodes;
         nodes.get_mut(&NodeId(1)).unwrap().removed_wall_ms = Some(1);
     });
     assert!(

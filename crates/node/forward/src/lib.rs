@@ -121,13 +121,13 @@ pub struct ForwarderDeps {
 
 impl Forwarder {
     /// Creates a forwarder that has no peers and no local groups yet.
-    pub fn new(parts: ForwarderDeps) -> Self {
-        let routes = LeaderRoutes::new(parts.identity.node_id, parts.control, parts.is_current);
+    pub fn new(deps: ForwarderDeps) -> Self {
+        let routes = LeaderRoutes::new(deps.identity.node_id, deps.control, deps.is_current);
         let shared = ForwarderShared {
-            env: parts.env,
-            identity: parts.identity,
-            directory: parts.directory,
-            stop: parts.stop,
+            env: deps.env,
+            identity: deps.identity,
+            directory: deps.directory,
+            stop: deps.stop,
             routes,
             handlers: RwLock::default(),
             links: Mutex::default(),
@@ -212,8 +212,8 @@ impl Forwarder {
     /// separates it from a cell. Its clients should then try another node instead of waiting here
     /// for a leader.
     fn is_partitioned_from(&self, group: u32, retry: &RetryState) -> bool {
-        let (parts, id) = (self.shared.routes.control_state(), CellId(group));
-        let cell = parts.cells.get(&id);
+        let (state, id) = (self.shared.routes.control_state(), CellId(group));
+        let cell = state.cells.get(&id);
         retry.began.elapsed() >= NODE_CONN_WAIT
             && cell.is_some_and(|cell| !self.reaches_majority(id, cell))
     }

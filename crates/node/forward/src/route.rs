@@ -136,16 +136,16 @@ impl LeaderRoutes {
     /// Returns true if this node's control state is current, has cells, and does not include this
     /// group.
     pub(super) fn is_unknown_cell(&self, group: u32) -> bool {
-        let parts = self.control.latest();
-        let is_none = !parts.cells.is_empty() && !parts.cells.contains_key(&CellId(group));
+        let state = self.control.latest();
+        let is_none = !state.cells.is_empty() && !state.cells.contains_key(&CellId(group));
         group != 0 && is_none && (self.is_current)()
     }
 
     /// Refuses requests for a cell that an operator has permanently given up, even if one of its
     /// replicas is still running.
     pub(super) fn check_not_abandoned(&self, group: u32) -> Result<(), Refusal> {
-        let parts = self.control.latest();
-        match parts.abandoned_cells.get(&CellId(group)) {
+        let state = self.control.latest();
+        match state.abandoned_cells.get(&CellId(group)) {
             Some(abandoned) => Err(errors::cell_abandoned(&abandoned.name)),
             None => Ok(()),
         }
@@ -153,10 +153,10 @@ impl LeaderRoutes {
 
     /// Returns the other nodes that have a replica of the group.
     fn members(&self, group: u32) -> Vec<u64> {
-        let parts = self.control.latest();
+        let state = self.control.latest();
         let all: Vec<u64> = match group {
-            0 => parts.member_nodes().map(|(id, _)| id.0).collect(),
-            cell => parts
+            0 => state.member_nodes().map(|(id, _)| id.0).collect(),
+            cell => state
                 .cells
                 .get(&CellId(cell))
                 .map_or_else(Vec::new, |cell| cell.voters().map(|id| id.0).collect()),
@@ -177,9 +177,9 @@ impl LeaderRoutes {
     fn local_leadership(&self, group: u32) -> Option<Leadership> {
         let known = *self.local.read().get(&group)?.borrow();
         let is_removed = || {
-            let (parts, cell) = (self.control.latest(), CellId(group));
-            parts.cells.contains_key(&cell)
-                && !should_host_replica(&parts, cell, NodeId(self.local_id))
+            let (state, cell) = (self.control.latest(), CellId(group));
+            state.cells.contains_key(&cell)
+                && !should_host_replica(&state, cell, NodeId(self.local_id))
         };
         (known.is_self || !is_removed()).then_some(known)
     }
@@ -207,8 +207,8 @@ impl LeaderRoutes {
         let Some(leader) = errors::leader_of(&refusal) else {
             return refusal;
         };
-        let parts = self.control.latest();
-        let name = parts.nodes.get(&NodeId(leader)).map(|node| &node.name);
+        let state = self.control.latest();
+        let name = state.nodes.get(&NodeId(leader)).map(|node| &node.name);
         errors::with_leader_name(refusal, name.map(ToString::to_string))
     }
 
@@ -265,7 +265,7 @@ mod tests {
 
     #[test]
     fn node_with_stale_control_state_does_not_report_an_unknown_cell() {
-        let mut parts = ControlState::default();
+        let mut state = ControlState::default();
         let cell = CellRecord {
             name: "main".to_owned(),
             home: SiteId::new("sha").unwrap(),
@@ -273,8 +273,8 @@ mod tests {
             secondary_voters: BTreeMap::new(),
             running: true,
         };
-        parts.cells.insert(CellId(1), cell);
-        let control = watch::Sender::new(Arc::new(parts));
+        state.cells.insert(CellId(1), cell);
+        let control = watch::Sender::new(Arc::new(state));
         let routes = |is_current: bool| {
             let control = control.subscribe().into();
             LeaderRoutes::new(1, control, Box::new(move || is_current))

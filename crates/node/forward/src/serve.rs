@@ -161,9 +161,9 @@ impl ForwardHandler {
             );
             return Err(Status::failed_precondition(message));
         }
-        let parts = self.control.latest();
+        let state = self.control.latest();
         let node_id = NodeId(hello.from_node);
-        match parts.nodes.get(&node_id) {
+        match state.nodes.get(&node_id) {
             Some(node) if node.removed_wall_ms.is_none() => {
                 let location = EdgeLocation {
                     node: node_id,
@@ -237,12 +237,12 @@ impl ForwardService for ForwardHandler {
     }
 
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
-        let ours = &self.forwarder.shared.identity.cluster_id;
-        let theirs = &request.get_ref().cluster_id;
-        if !theirs.is_empty() && theirs != ours {
+        let local = &self.forwarder.shared.identity.cluster_id;
+        let remote = &request.get_ref().cluster_id;
+        if !remote.is_empty() && remote != local {
             // Any node checks this, not only the leader, so that a data directory from another
             // cluster is reported immediately.
-            let refusal = errors::wrong_cluster(ours, theirs);
+            let refusal = errors::wrong_cluster(local, remote);
             return Err(errors::status(refusal));
         }
         let call = ForwardCall {
@@ -259,9 +259,9 @@ impl ForwardService for ForwardHandler {
         request: Request<DiscoverRequest>,
     ) -> Result<Response<DiscoverResponse>, Status> {
         let caller = request.into_inner();
-        let ours = &self.forwarder.shared.identity.cluster_id;
-        if caller.cluster_id != *ours {
-            let refusal = errors::wrong_cluster(ours, &caller.cluster_id);
+        let local = &self.forwarder.shared.identity.cluster_id;
+        if caller.cluster_id != *local {
+            let refusal = errors::wrong_cluster(local, &caller.cluster_id);
             return Err(errors::status(refusal));
         }
         let response = self
@@ -275,9 +275,9 @@ impl ForwardService for ForwardHandler {
         request: Request<WatchDrillRequest>,
     ) -> Result<Response<WatchDrillResponse>, Status> {
         let drill = request.into_inner();
-        let ours = &self.forwarder.shared.identity.cluster_id;
-        if drill.cluster_id != *ours {
-            let refusal = errors::wrong_cluster(ours, &drill.cluster_id);
+        let local = &self.forwarder.shared.identity.cluster_id;
+        if drill.cluster_id != *local {
+            let refusal = errors::wrong_cluster(local, &drill.cluster_id);
             return Err(errors::status(refusal));
         }
         let elapsed = Duration::from_millis(drill.elapsed_ms);
@@ -295,8 +295,8 @@ pub(super) fn waits_for_disk(call: &ForwardCall) -> bool {
 
 /// Resolves when `node` is removed from the cluster.
 async fn removed(mut control: ControlStateWatch, node: NodeId) {
-    let removed = |parts: &ControlState| {
-        let known = parts.nodes.get(&node);
+    let removed = |state: &ControlState| {
+        let known = state.nodes.get(&node);
         known.is_some_and(|node| node.removed_wall_ms.is_some())
     };
     if control.wait_for(removed).await.is_err() {

@@ -110,13 +110,13 @@ impl DrillWatchdog {
         let mut stuck_since = None;
         loop {
             sleep(POLL_INTERVAL).await;
-            let parts = self.control.latest();
-            let answers = self.poll_peers(&parts, started.elapsed()).await;
+            let state = self.control.latest();
+            let answers = self.poll_peers(&state, started.elapsed()).await;
             let mut ended = answers.values().map(|answer| &answer.ended_by);
             if let Some(by) = ended.find(|by| !by.is_empty()) {
                 return format!("ended by {by}");
             }
-            let Some(stuck) = self.group_without_quorum(&parts, &answers) else {
+            let Some(stuck) = self.group_without_quorum(&state, &answers) else {
                 stuck_since = None;
                 continue;
             };
@@ -129,7 +129,7 @@ impl DrillWatchdog {
 
     fn group_without_quorum(
         &self,
-        parts: &ControlState,
+        state: &ControlState,
         answers: &BTreeMap<NodeId, WatchDrillResponse>,
     ) -> Option<String> {
         let site = SiteId::new(&self.identity.site).ok()?;
@@ -138,7 +138,7 @@ impl DrillWatchdog {
                 answer.connected_nodes.iter().copied().map(NodeId).collect();
             (*node, reachable)
         });
-        let stuck = stalled_without(parts, &site, &reachable.collect())?;
+        let stuck = stalled_without(state, &site, &reachable.collect())?;
         Some(match stuck {
             StalledGroup::Control => CONTROL_NAME.to_owned(),
             StalledGroup::Cell(name) => name.to_owned(),
@@ -148,10 +148,10 @@ impl DrillWatchdog {
     /// Polls the nodes at the other sites and returns the responses that arrive in time.
     async fn poll_peers(
         &self,
-        parts: &ControlState,
+        state: &ControlState,
         ran: Duration,
     ) -> BTreeMap<NodeId, WatchDrillResponse> {
-        let others = parts.member_nodes();
+        let others = state.member_nodes();
         let others = others.filter(|(_, node)| node.site.as_str() != self.identity.site);
         let requests = others.map(|(id, node)| {
             let pending = self.poll_peer(node.addresses.peer.clone(), ran);

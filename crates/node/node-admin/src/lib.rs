@@ -268,10 +268,14 @@ impl LocalNodeAdmin {
         let logs = self.logs()?;
         let invalid_filter =
             |error: telemetry::log::LogError| field_invalid("filter", error.message_suffix());
-        let (node, staff) = (&self.0.identity.node_name, &request.requested_by);
+        let (node, operator) = (&self.0.identity.node_name, &request.requested_by);
         if request.filter.is_empty() {
             logs.levels.clear_override(None).map_err(invalid_filter)?;
-            tracing::info!(at_node = node, staff, "restored the configured log filter");
+            tracing::info!(
+                at_node = node,
+                staff = operator,
+                "restored the configured log filter"
+            );
             return Ok(SetLogLevelResponse {
                 level: Some(convert::level(node, logs)),
             });
@@ -284,7 +288,7 @@ impl LocalNodeAdmin {
         let duration_ms = millis(lasts);
         tracing::warn!(
             at_node = node,
-            staff,
+            staff = operator,
             filter = request.filter,
             duration_ms,
             "overriding the log filter"
@@ -317,13 +321,16 @@ impl LocalNodeAdmin {
         }
     }
 
-    fn reload_config(&self, staff: &str) -> Result<ReloadConfigResponse, proto_api::v1::Refusal> {
+    fn reload_config(
+        &self,
+        operator: &str,
+    ) -> Result<ReloadConfigResponse, proto_api::v1::Refusal> {
         if !self.0.live.can_reload() {
             let message = "cannot reload: this node's configuration was set programmatically, not loaded from a file";
             return Err(errors::refusal(ErrorReason::NotAllowed, message));
         }
         let node = self.0.identity.node_name.clone();
-        Ok(match self.reload(staff) {
+        Ok(match self.reload(operator) {
             Ok(reloaded) => ReloadConfigResponse {
                 node,
                 applied: reloaded.applied.iter().map(convert::change).collect(),

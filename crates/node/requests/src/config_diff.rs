@@ -41,8 +41,9 @@ pub fn parse_with_placement(
     text: &str,
     misplaced: impl Fn(&RoutingConfig) -> Vec<topology::RoutingValidationError>,
 ) -> Result<RoutingConfig, Vec<ValidationError>> {
-    let further =
-        |plan: &RoutingConfig| [router::validate_routing_config(plan), misplaced(plan)].concat();
+    let further = |config: &RoutingConfig| {
+        [router::validate_routing_config(config), misplaced(config)].concat()
+    };
     codec::routing_toml::parse_with(text, further).map_err(faults)
 }
 
@@ -73,7 +74,7 @@ pub fn summarize(before: Option<&RoutingConfig>, after: &RoutingConfig) -> Vec<S
 /// that will no longer be accepted from clients, and sites that cap the conversations of outsourced
 /// agents but have no such agents.
 pub fn warnings(before: Option<&RoutingConfig>, after: &RoutingConfig) -> Vec<String> {
-    let declared = before.into_iter().flat_map(|plan| &plan.attributes);
+    let declared = before.into_iter().flat_map(|config| &config.attributes);
     let entry = declared.filter_map(|(name, attribute)| {
         let restriction = attribute_restriction((name, attribute), after)?;
         Some(format!(
@@ -89,8 +90,8 @@ pub fn warnings(before: Option<&RoutingConfig>, after: &RoutingConfig) -> Vec<St
 
 /// Returns a warning for each site that caps the concurrent conversations of outsourced agents but
 /// has no such agents. This usually means that the agents were not put in the `outsourcer` pool.
-fn unused_outsourcer_limits(plan: &RoutingConfig) -> impl Iterator<Item = String> {
-    let limited = plan.sites.iter();
+fn unused_outsourcer_limits(config: &RoutingConfig) -> impl Iterator<Item = String> {
+    let limited = config.sites.iter();
     let limited = limited.filter_map(|(name, site)| {
         let limits = [
             ("outsourced_max", site.outsourced_max),
@@ -100,7 +101,7 @@ fn unused_outsourcer_limits(plan: &RoutingConfig) -> impl Iterator<Item = String
         Some((name, key))
     });
     let idle = limited.filter(|(name, _)| {
-        let mut agents = plan.agents.values();
+        let mut agents = config.agents.values();
         !agents.any(|agent| agent.site == **name && agent.pool == Pool::Outsourcer)
     });
     idle.map(|(name, key)| {
@@ -242,7 +243,7 @@ mod tests {
 
     use super::*;
 
-    fn plan_with(agents: &[(&str, u32)]) -> RoutingConfig {
+    fn config_with(agents: &[(&str, u32)]) -> RoutingConfig {
         let agent = |capacity| AgentProfile {
             display_name: "Ana".into(),
             site: SiteId::new("fra").expect("valid name"),
@@ -278,8 +279,8 @@ mod tests {
 
     #[test]
     fn summary_lists_added_removed_and_changed_sections() {
-        let before = plan_with(&[("ana", 100), ("bo", 100)]);
-        let after = plan_with(&[("ana", 80), ("cy", 100)]);
+        let before = config_with(&[("ana", 100), ("bo", 100)]);
+        let after = config_with(&[("ana", 80), ("cy", 100)]);
         let lines = summarize(Some(&before), &after);
         assert_eq!(
             lines,
@@ -312,7 +313,7 @@ mod tests {
                 account,
             )]),
             intake: vec![rule],
-            ..plan_with(&[])
+            ..config_with(&[])
         }
     }
 
@@ -339,18 +340,18 @@ mod tests {
 
     #[test]
     fn identical_configs_have_no_changes() {
-        let plan = plan_with(&[("ana", 100)]);
-        assert!(summarize(Some(&plan), &plan).is_empty());
+        let config = config_with(&[("ana", 100)]);
+        assert!(summarize(Some(&config), &config).is_empty());
     }
 
     #[test]
     fn removed_attributes_and_values_produce_warnings() {
         let with = |attributes: &[(&str, AttributeConfig)]| {
             let named = attributes.iter().cloned();
-            let named = named.map(|(name, plan)| (name.parse().expect("valid name"), plan));
+            let named = named.map(|(name, config)| (name.parse().expect("valid name"), config));
             RoutingConfig {
                 attributes: named.collect(),
-                ..plan_with(&[])
+                ..config_with(&[])
             }
         };
         let list_differences = |values: &[&str]| {
@@ -385,18 +386,19 @@ mod tests {
             outsourced_max: Some(40),
             outsourced_per_hour: None,
         };
-        let mut plan = plan_with(&[("ana", 100)]);
-        plan.sites
+        let mut config = config_with(&[("ana", 100)]);
+        config
+            .sites
             .insert(SiteId::new("fra").expect("valid name"), site);
-        let entry = warnings(Some(&plan), &plan);
+        let entry = warnings(Some(&config), &config);
         assert!(
             entry[0].starts_with("site fra: outsourced_max"),
             "{entry:?}"
         );
-        for agent in plan.agents.values_mut() {
+        for agent in config.agents.values_mut() {
             agent.pool = Pool::Outsourcer;
         }
-        assert_eq!(warnings(Some(&plan), &plan), [""; 0]);
+        assert_eq!(warnings(Some(&config), &config), [""; 0]);
     }
 
     #[test]
@@ -416,7 +418,7 @@ mod tests {
     fn differences_over_the_size_limit_are_counted() {
         let names: Vec<String> = (0..40_000).map(|n| format!("agent-{n:05}")).collect();
         let agents: Vec<(&str, u32)> = names.iter().map(|name| (name.as_str(), 100)).collect();
-        let (listed, left_out) = list_differences(None, &plan_with(&agents));
+        let (listed, left_out) = list_differences(None, &config_with(&agents));
         assert!(left_out > 0 && !listed.is_empty());
         // The two extra sections are the top-level keys and the policy.
         assert_eq!(listed.len() + left_out as usize, names.len() + 2);

@@ -309,9 +309,9 @@ mod errors_test;
 
 /// Builds the refusal for a node that belongs to a different cluster.
 #[must_use]
-pub fn wrong_cluster(ours: &str, theirs: &str) -> Refusal {
+pub fn wrong_cluster(local: &str, remote: &str) -> Refusal {
     let message = format!(
-        "cluster ID mismatch: this is cluster {ours}, but the request is for cluster {theirs}"
+        "cluster ID mismatch: this is cluster {local}, but the request is for cluster {remote}"
     );
     refusal(ErrorReason::WrongCluster, message)
 }

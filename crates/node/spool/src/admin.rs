@@ -54,11 +54,11 @@ impl Spool {
                     "failed to delete the spooled message from disk: {error}"
                 ))
             })?;
-            let (id, staff) = (&request.message_id, &request.requested_by);
+            let (id, operator) = (&request.message_id, &request.requested_by);
             tracing::warn!(
                 at_node = node,
                 id,
-                staff,
+                staff = operator,
                 "an operator dropped a spooled message"
             );
         }

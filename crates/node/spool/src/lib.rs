@@ -117,8 +117,8 @@ impl LeaderClient for Spool {
 
 impl Spool {
     /// Creates the spool and starts its delivery task, which runs until the node stops.
-    pub fn start(parts: SpoolDeps, env: &platform::Env, stop: CancellationToken) -> Self {
-        let spool = Self(Arc::new(parts));
+    pub fn start(deps: SpoolDeps, env: &platform::Env, stop: CancellationToken) -> Self {
+        let spool = Self(Arc::new(deps));
         let sending = spool.clone().run(stop);
         env.edge.spawn("spool", sending).detach();
         spool
@@ -214,11 +214,11 @@ impl Spool {
         }
         let control = self.0.control.latest();
         let stored = control.routing_configs.last()?;
-        cell_handlers::convert::normalize_attributes(&mut open, &stored.plan);
-        let queue = acd::queue_for(&stored.plan, stored.version, &open)?;
+        cell_handlers::convert::normalize_attributes(&mut open, &stored.config);
+        let queue = acd::queue_for(&stored.config, stored.version, &open)?;
         let account_and_zone = (&open.account, opening.time_zone.as_str());
         cell_handlers::refusal_if_closed(
-            &stored.plan,
+            &stored.config,
             &queue,
             account_and_zone,
             self.0.calendar.now_ms(),
@@ -242,11 +242,11 @@ impl Spool {
         let (Ok(mut open), Some(stored)) = (opens, control.routing_configs.last()) else {
             return false;
         };
-        cell_handlers::convert::normalize_attributes(&mut open, &stored.plan);
+        cell_handlers::convert::normalize_attributes(&mut open, &stored.config);
         let joined = self.open_conversation_queue(home, &open);
-        let queue = joined.or_else(|| acd::queue_for(&stored.plan, stored.version, &open));
-        let rules = queue.and_then(|queue| stored.plan.queues.get(&queue));
-        stored.plan.residency_of(&open.account).allows(&open.site)
+        let queue = joined.or_else(|| acd::queue_for(&stored.config, stored.version, &open));
+        let rules = queue.and_then(|queue| stored.config.queues.get(&queue));
+        stored.config.residency_of(&open.account).allows(&open.site)
             && rules.is_some_and(|rules| rules.when_isolated == WhenIsolated::Spool)
     }
 

@@ -83,17 +83,17 @@ impl SpoolStore {
     pub async fn open(env: &Env, data_dir: &Path) -> io::Result<Self> {
         let dir = data_dir.join(SPOOL_DIR);
         env.disk.create_dir_all(&dir).await?;
-        let mut kept = SpoolIndex::default();
+        let mut index = SpoolIndex::default();
         for name in env.disk.list(&dir).await? {
             let Some(number) = parse_file_name(&name) else {
                 continue;
             };
-            kept.last = kept.last.max(number);
+            index.last = index.last.max(number);
             let content = files::read(env, &dir.join(&name))
                 .await?
                 .unwrap_or_default();
             match decode_file(&content) {
-                Some(message) => kept.put(number, message),
+                Some(message) => index.put(number, message),
                 None => {
                     let file = dir.join(&name).display().to_string();
                     tracing::error!(
@@ -106,8 +106,8 @@ impl SpoolStore {
         Ok(Self {
             env: env.clone(),
             dir,
-            pending_count: watch::Sender::new(kept.messages.len()),
-            index: Mutex::new(kept),
+            pending_count: watch::Sender::new(index.messages.len()),
+            index: Mutex::new(index),
             write_lock: tokio::sync::Mutex::default(),
         })
     }
@@ -165,9 +165,9 @@ impl SpoolStore {
 
     /// Records why a message was refused. Such a message may never be delivered.
     pub(super) fn mark_refused(&self, number: u64, reason: &'static str) {
-        let mut kept = self.index.lock();
-        if kept.messages.contains_key(&number) {
-            kept.refused.insert(number, reason);
+        let mut index = self.index.lock();
+        if index.messages.contains_key(&number) {
+            index.refused.insert(number, reason);
         }
     }
 
@@ -179,10 +179,10 @@ impl SpoolStore {
     /// Returns all messages in the order they were spooled, each with its refusal reason if it has
     /// one.
     pub(super) fn all(&self) -> Vec<(Arc<SpoolRecord>, Option<&'static str>)> {
-        let kept = self.index.lock();
-        let messages = kept.messages.iter();
+        let index = self.index.lock();
+        let messages = index.messages.iter();
         let all = messages.map(|(number, message)| {
-            let refused = kept.refused.get(number).copied();
+            let refused = index.refused.get(number).copied();
             (Arc::clone(message), refused)
         });
         all.collect()
@@ -191,7 +191,7 @@ impl SpoolStore {
     /// Returns the file numbers of a customer's messages that have request ID `id`.
     pub(super) fn find_by_id(&self, customer: (&str, &str), id: &str) -> Vec<u64> {
         let messages = self.customer_messages(customer);
-        let found = messages.iter().filter(|(_, kept)| id_of(kept) == id);
+        let found = messages.iter().filter(|(_, record)| id_of(record) == id);
         found.map(|(number, _)| *number).collect()
     }
 
@@ -212,10 +212,10 @@ impl SpoolStore {
 
     /// Returns the channel account and customer key of a conversation that has a spooled message.
     pub(super) fn conversation_customer(&self, conversation: &str) -> Option<(String, String)> {
-        let kept = self.index.lock();
-        let mut from_there = kept.by_conversation.range((conversation.to_owned(), 0)..);
+        let index = self.index.lock();
+        let mut from_there = index.by_conversation.range((conversation.to_owned(), 0)..);
         let (_, number) = from_there.next().filter(|(id, _)| id == conversation)?;
-        let (account, customer) = customer_of(kept.messages.get(number)?);
+        let (account, customer) = customer_of(index.messages.get(number)?);
         Some((account.to_owned(), customer.to_owned()))
     }
 
@@ -225,8 +225,8 @@ impl SpoolStore {
         for (number, message) in &self.index.lock().messages {
             let (account, customer) = customer_of(message);
             let customer_key = (account.to_owned(), customer.to_owned());
-            let kept = customers.entry(customer_key).or_default();
-            kept.push((*number, Arc::clone(message)));
+            let messages = customers.entry(customer_key).or_default();
+            messages.push((*number, Arc::clone(message)));
         }
         customers.into_values().collect()
     }
@@ -286,16 +286,16 @@ impl SpoolIndex {
 }
 
 /// Returns the channel account and customer key of a message's sender.
-pub(super) fn customer_of(kept: &SpoolRecord) -> (&str, &str) {
-    match &kept.open {
+pub(super) fn customer_of(record: &SpoolRecord) -> (&str, &str) {
+    match &record.open {
         Some(opening) => (&opening.account, &opening.customer),
         None => ("", ""),
     }
 }
 
 /// Returns the request ID of a message.
-pub(super) fn id_of(kept: &SpoolRecord) -> &str {
-    match (&kept.message, &kept.open) {
+pub(super) fn id_of(record: &SpoolRecord) -> &str {
+    match (&record.message, &record.open) {
         (Some(sent), _) => &sent.request_id,
         (None, Some(opening)) => &opening.request_id,
         (None, None) => "",
@@ -304,24 +304,24 @@ pub(super) fn id_of(kept: &SpoolRecord) -> &str {
 
 /// Returns the conversation ID of a message, or an empty string if the message opens a
 /// conversation.
-fn conversation_of(kept: &SpoolRecord) -> &str {
-    let sent = kept.message.as_ref();
+fn conversation_of(record: &SpoolRecord) -> &str {
+    let sent = record.message.as_ref();
     sent.map_or("", |sent| sent.conversation_id.as_str())
 }
 
 /// Returns a message's keys in the customer index and the conversation index.
-fn index_keys(number: u64, kept: &SpoolRecord) -> ((String, String, u64), (String, u64)) {
-    let (account, customer) = customer_of(kept);
+fn index_keys(number: u64, record: &SpoolRecord) -> ((String, String, u64), (String, u64)) {
+    let (account, customer) = customer_of(record);
     let cell_for_customer = (account.to_owned(), customer.to_owned(), number);
     (
         cell_for_customer,
-        (conversation_of(kept).to_owned(), number),
+        (conversation_of(record).to_owned(), number),
     )
 }
 
 /// Returns the text of a message.
-fn text_of(kept: &SpoolRecord) -> &str {
-    match (&kept.message, &kept.open) {
+fn text_of(record: &SpoolRecord) -> &str {
+    match (&record.message, &record.open) {
         (Some(sent), _) => &sent.text,
         (None, Some(opening)) => &opening.text,
         (None, None) => "",
@@ -329,8 +329,8 @@ fn text_of(kept: &SpoolRecord) -> &str {
 }
 
 /// Returns the deduplication key of a message: its customer, conversation ID and request ID.
-fn dedup_key(kept: &SpoolRecord) -> ((&str, &str), &str, &str) {
-    (customer_of(kept), conversation_of(kept), id_of(kept))
+fn dedup_key(record: &SpoolRecord) -> ((&str, &str), &str, &str) {
+    (customer_of(record), conversation_of(record), id_of(record))
 }
 
 fn file_name(number: u64) -> String {

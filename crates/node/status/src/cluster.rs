@@ -131,7 +131,7 @@ impl ClusterInfo for ClusterView {
 pub struct NodeRealtimeStats {
     cells: CellHost,
     control: ControlStateWatch,
-    plan: RoutingConfigWatch,
+    routing_config: RoutingConfigWatch,
     forwarder: Forwarder,
     /// Checks whether this node can reach a quorum.
     quorum_probe: QuorumProbe,
@@ -150,14 +150,14 @@ impl NodeRealtimeStats {
     /// Creates a source that reads local replicas directly and queries other nodes for the rest.
     pub fn new(
         cells: CellHost,
-        (control, plan): (ControlStateWatch, RoutingConfigWatch),
+        (control, routing_config): (ControlStateWatch, RoutingConfigWatch),
         forwarder: Forwarder,
         (site, quorum_probe, control_sync): (String, QuorumProbe, ControlSync),
     ) -> Self {
         Self {
             cells,
             control,
-            plan,
+            routing_config,
             forwarder,
             quorum_probe,
             control_sync,
@@ -193,9 +193,9 @@ impl NodeRealtimeStats {
             let request = self
                 .forwarder
                 .realtime_stats(member, (cell, detail), MEMBER_TIMEOUT);
-            if let Some(floor) = request.await {
+            if let Some(stats) = request.await {
                 self.last_responder.store(member, Ordering::Relaxed);
-                return Some(floor);
+                return Some(stats);
             }
             // A hung member still appears connected for a while, so prefer another member next
             // time.
@@ -243,13 +243,13 @@ impl cell_handlers::StatsSource for NodeRealtimeStats {
             return None;
         }
         missing.extend(self.control_sync.pending_group());
-        let mut floor = RealtimeStats {
+        let mut stats = RealtimeStats {
             missing_cells: missing,
             ..cell_handlers::convert::merge_stats(counted)
         };
         let isolated = (!self.quorum_probe.reaches_any_quorum()).then_some(&*self.site);
-        sites::add_site_health(&self.control.latest(), isolated, &mut floor.sites);
-        Some(floor)
+        sites::add_site_health(&self.control.latest(), isolated, &mut stats.sites);
+        Some(stats)
     }
 
     fn routing_config(&self) -> Option<types::routing_config::VersionedRoutingConfig> {
@@ -259,7 +259,7 @@ impl cell_handlers::StatsSource for NodeRealtimeStats {
             .and_then(|cell| cell.realtime_stats.routing_config());
         // Fall back to the control group's routing configuration. Every node replicates it, and the
         // cells adopt it shortly.
-        adopted.or_else(|| self.plan.borrow().clone())
+        adopted.or_else(|| self.routing_config.borrow().clone())
     }
 
     /// Returns a watch on the applied index if the cluster has exactly one cell. Multiple cells are

@@ -51,10 +51,10 @@ mod tests {
             node: NodeId(2),
             successor: None,
         }));
-        let parts = cluster.control.state();
-        assert!(problems(parts, |_| true).is_empty());
+        let state = cluster.control.state();
+        assert!(problems(state, |_| true).is_empty());
         assert_eq!(
-            problems(parts, |node| node != NodeId(4)),
+            problems(state, |node| node != NodeId(4)),
             [
                 "decommissioning of node fra-n1 is blocked: its successor, node fra-n2, is \
                  unreachable; start that node, or join another node at site fra"

@@ -41,7 +41,7 @@ pub(super) fn diagnose(status: &mut GetStatusResponse) {
     problems.extend(status.nodes.iter().flat_map(node_problems));
     problems.append(&mut status.problems);
     problems.extend(site_count_problem(&status.nodes));
-    let sites = status.stats.iter().flat_map(|floor| &floor.sites);
+    let sites = status.stats.iter().flat_map(|stats| &stats.sites);
     problems.extend(sites.filter_map(|site| site_health_problem(site, &status.nodes)));
     problems.extend(lost(&status.nodes));
     let awaited = unreachable_holders(&status.nodes);
@@ -141,8 +141,8 @@ fn node_problems(node: &NodeView) -> Vec<String> {
         .map(|problem| format!("node {}: {problem}", node.node))
         .collect();
     problems.extend(node.drained.as_ref().map(|drained| {
-        let (staff, reason) = (&drained.requested_by, &drained.reason);
-        format!("node {} was drained by {staff}: {reason}", node.node)
+        let (operator, reason) = (&drained.requested_by, &drained.reason);
+        format!("node {} was drained by {operator}: {reason}", node.node)
     }));
     problems.extend(
         node.archive
@@ -339,7 +339,7 @@ fn next(status: &GetStatusResponse, formed: bool) -> Vec<String> {
         status
             .stats
             .iter()
-            .flat_map(|floor| &floor.sites)
+            .flat_map(|stats| &stats.sites)
             .filter_map(|view| site_command(view, &status.nodes)),
     );
     for group in &status.groups {

@@ -287,10 +287,10 @@ impl ReadinessCheck {
 }
 
 /// Returns an explanation if the cluster has never served clients and has too few sites to start.
-fn too_few_sites(parts: &ControlState) -> Option<String> {
-    let sites: Vec<&str> = parts.member_sites().map(|(id, _)| id.as_str()).collect();
+fn too_few_sites(state: &ControlState) -> Option<String> {
+    let sites: Vec<&str> = state.member_sites().map(|(id, _)| id.as_str()).collect();
     let missing = VOTING_SITES_MIN.checked_sub(sites.len())?;
-    let has_served = parts.cells.values().any(|cell| cell.running);
+    let has_served = state.cells.values().any(|cell| cell.running);
     (missing > 0 && !sites.is_empty() && !has_served).then(|| {
         let names = sites.join(", ");
         format!(

@@ -67,15 +67,15 @@ mod tests {
     /// Builds a single-cell cluster with voters at the given sites, the last of which is lost. The
     /// account `web-de` has a residency rule.
     fn voting(names: [&str; 3]) -> ControlState {
-        let mut plan = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+        let mut config = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
         let account = AccountId::new("web-de").unwrap();
-        let account = plan.channel_accounts.get_mut(&account).unwrap();
+        let account = config.channel_accounts.get_mut(&account).unwrap();
         account.residency = Residency::restricted_to(["dub", "fra", "muc"].map(site).into());
         let stored = StoredRoutingConfig {
             version: RoutingConfigVersion(1),
             wall_ms: 0,
             by: StaffId::new("op").unwrap(),
-            plan: Arc::new(plan),
+            config: Arc::new(config),
         };
         let members = names.iter().zip(1..);
         let cell = CellRecord {
@@ -98,14 +98,14 @@ mod tests {
             drained: None,
             rtt_ms: BTreeMap::new(),
         };
-        let mut parts = ControlState {
+        let mut state = ControlState {
             sites: names.iter().map(|name| (site(name), known(name))).collect(),
             cells: BTreeMap::from([(CellId(1), cell)]),
             routing_configs: vec![Arc::new(stored)],
             ..ControlState::default()
         };
-        parts.buckets.default_cell = Some(CellId(1));
-        parts
+        state.buckets.default_cell = Some(CellId(1));
+        state
     }
 
     #[test]

@@ -328,23 +328,23 @@ impl CellVerifier {
 
     /// Compares a checkpoint, which holds the hashes that a majority reported, with this replay.
     /// Returns false if the replay has no hashes for that index.
-    fn compare(&self, at: u64, theirs: &ChainHashes) -> Result<bool, RuleViolation> {
+    fn compare(&self, at: u64, remote: &ChainHashes) -> Result<bool, RuleViolation> {
         let found = self
             .recent_hashes
-            .binary_search_by_key(&theirs.index, |mark| mark.index);
+            .binary_search_by_key(&remote.index, |mark| mark.index);
         let Some(ours) = found
             .ok()
             .and_then(|position| self.recent_hashes.get(position))
         else {
             return Ok(false);
         };
-        if ours.log != theirs.log {
-            let detail = mismatch_message("log chain", theirs.index, (ours.log, theirs.log));
+        if ours.log != remote.log {
+            let detail = mismatch_message("log chain", remote.index, (ours.log, remote.log));
             return Err(RuleViolation::new(at, rules::LOG_CHAIN, detail));
         }
-        if ours.machine != theirs.machine {
-            let both = (ours.machine, theirs.machine);
-            let detail = mismatch_message("state machine chain", theirs.index, both);
+        if ours.machine != remote.machine {
+            let both = (ours.machine, remote.machine);
+            let detail = mismatch_message("state machine chain", remote.index, both);
             return Err(RuleViolation::new(at, rules::MACHINE_CHAIN, detail));
         }
         Ok(true)
@@ -371,6 +371,6 @@ impl CellVerifier {
     }
 }
 
-fn mismatch_message(what: &str, at: LogIndex, (ours, theirs): (Digest, Digest)) -> String {
-    format!("the {what} at entry {at} is {ours} in this replay, but the checkpoint has {theirs}")
+fn mismatch_message(what: &str, at: LogIndex, (ours, remote): (Digest, Digest)) -> String {
+    format!("the {what} at entry {at} is {ours} in this replay, but the checkpoint has {remote}")
 }

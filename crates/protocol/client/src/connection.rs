@@ -230,7 +230,7 @@ mod tests {
             "the connection has not been accepted"
         );
         let (near, _far) = duplex(64);
-        let _heard = activity.clone().record_accepted(Box::new(near));
+        let _accepted = activity.clone().record_accepted(Box::new(near));
         assert_eq!(
             [activity.try_start_probe(), activity.try_start_probe()],
             [true, false]

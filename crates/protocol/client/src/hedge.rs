@@ -128,7 +128,7 @@ pub(crate) enum AttemptEvent<A> {
 pub(crate) async fn next<F, A>(
     first: &mut CallAttempt<F>,
     second: &mut Option<CallAttempt<F>>,
-    look: Option<Instant>,
+    check_at: Option<Instant>,
 ) -> AttemptEvent<A>
 where
     F: Future<Output = Result<Response<A>, Status>>,
@@ -140,7 +140,7 @@ where
         }
     };
     let check_timer = async {
-        match look {
+        match check_at {
             Some(at) => sleep_until(at).await,
             None => pending().await,
         }

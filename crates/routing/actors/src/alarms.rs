@@ -62,14 +62,14 @@ impl Alarms {
         if term != self.term.load(Ordering::Relaxed) {
             return;
         }
-        for said in events.iter().filter_map(alarm_message) {
-            let count = &self.counts[said.kind];
+        for message in events.iter().filter_map(alarm_message) {
+            let count = &self.counts[message.kind];
             count.inc();
-            if said.kind == CUSTOMER_TRIGGERED_KIND && !count.get().is_power_of_two() {
+            if message.kind == CUSTOMER_TRIGGERED_KIND && !count.get().is_power_of_two() {
                 continue;
             }
-            let (kind, next) = (KINDS[said.kind], said.next_step);
-            tracing::warn!(cell = cell.name(), kind, next, "{}", said.description);
+            let (kind, next) = (KINDS[message.kind], message.next_step);
+            tracing::warn!(cell = cell.name(), kind, next, "{}", message.description);
         }
     }
 

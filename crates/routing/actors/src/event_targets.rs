@@ -160,10 +160,10 @@ pub(crate) fn target_conversation(cell: &Cell, command: &Command) -> Option<Conv
 /// Returns the active customer rate limit as the maximum number of commands and the window in
 /// milliseconds.
 pub(crate) fn customer_rate_limit(cell: &Cell) -> (u32, u64) {
-    cell.state().routing_config().map_or((0, 1), |plan| {
+    cell.state().routing_config().map_or((0, 1), |config| {
         (
-            plan.policy.customer_commands_max,
-            plan.policy.customer_window_ms,
+            config.policy.customer_commands_max,
+            config.policy.customer_window_ms,
         )
     })
 }

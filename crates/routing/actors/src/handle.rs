@@ -386,12 +386,12 @@ impl CellHandle {
         command: Box<Command>,
     ) -> Result<ReplyReceiver, EnqueueError> {
         let (answer, receiver) = oneshot::channel();
-        let act = ActorMessage::Execute {
+        let message = ActorMessage::Execute {
             command,
             trace: self.trace.clone(),
             answer,
         };
-        match actor.mailbox.try_send(act) {
+        match actor.mailbox.try_send(message) {
             Ok(()) => Ok(receiver),
             Err(mailbox::SendError::Closed(ActorMessage::Execute { command, .. })) => {
                 Err(EnqueueError::NoActor {

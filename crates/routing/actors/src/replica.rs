@@ -173,9 +173,9 @@ impl ReplicaView {
         let dispatcher = &self.shared.dispatcher;
         let served = dispatcher.serving().is_confirmed();
         let connected = |cell: &Cell, _| {
-            let parts = 0..cell.state().conversation_shard_count();
+            let shards = 0..cell.state().conversation_shard_count();
             let connected =
-                parts.flat_map(|part| crate::event_targets::recorded_as_connected(cell, part));
+                shards.flat_map(|part| crate::event_targets::recorded_as_connected(cell, part));
             connected.collect::<Vec<ConversationId>>()
         };
         served.then(|| {
@@ -316,13 +316,13 @@ impl StateMachine for CellReplica {
             presence.attached = self.shared.dispatcher.has_customer(presence.conversation);
         }
         if mutant!(ReadControlInApply)
-            && let Command::ActivateRoutingConfig(plan) = &mut entry.command
+            && let Command::ActivateRoutingConfig(config) = &mut entry.command
             && let Some(newest) = self
                 .control
                 .get()
                 .and_then(|newest| newest.borrow().clone())
         {
-            *plan = newest;
+            *config = newest;
         }
         let traced = (!traceparent.is_empty()).then(Instant::now);
         let index = LogIndex(at.index);
@@ -436,27 +436,27 @@ impl CellReplica {
     /// Compares the majority's hashes in a checkpoint entry with the local hashes that are still
     /// available, and halts the replica if they differ. A diverged replica must not serve,
     /// especially as the leader.
-    fn verify_checkpoint(&self, theirs: &ChainHashes) {
+    fn verify_checkpoint(&self, remote: &ChainHashes) {
         let log = self.log.as_ref();
-        let log = log.and_then(|log| log.chain(theirs.index.0)).map(Digest);
-        let machine = self.shared.state_hashes.lock().at(theirs.index);
-        if let Some(ours) = log.filter(|ours| *ours != theirs.log) {
-            halt(divergence("the log hash", theirs.index, ours, theirs.log));
+        let log = log.and_then(|log| log.chain(remote.index.0)).map(Digest);
+        let machine = self.shared.state_hashes.lock().at(remote.index);
+        if let Some(local) = log.filter(|local| *local != remote.log) {
+            halt(divergence("the log hash", remote.index, local, remote.log));
         }
-        if let Some(ours) = machine.filter(|ours| *ours != theirs.machine) {
+        if let Some(local) = machine.filter(|local| *local != remote.machine) {
             let what = "the state machine hash";
-            halt(divergence(what, theirs.index, ours, theirs.machine));
+            halt(divergence(what, remote.index, local, remote.machine));
         }
     }
 }
 
 /// Builds the halt reason for a replica whose hash differs from the majority's.
-fn divergence(what: &str, index: LogIndex, ours: Digest, theirs: Digest) -> HaltRequest {
+fn divergence(what: &str, index: LogIndex, local: Digest, remote: Digest) -> HaltRequest {
     HaltRequest {
         remedy: HaltRemedy::Replace,
         reason: format!(
-            "at log index {index}, {what} of this replica is {ours}, but the majority has \
-             {theirs}: the replica has diverged and no longer serves requests. {}",
+            "at log index {index}, {what} of this replica is {local}, but the majority has \
+             {remote}: the replica has diverged and no longer serves requests. {}",
             HaltRemedy::HOW_TO_REPLACE
         ),
     }

@@ -12,18 +12,18 @@ use types::ids::{AgentId, HoursId};
 use types::routing_config::{HoursConfig, RoutingConfig};
 
 /// Returns a validation error for each unknown time zone and each schedule that cannot be parsed.
-pub(crate) fn validate(plan: &RoutingConfig) -> Vec<RoutingValidationError> {
+pub(crate) fn validate(config: &RoutingConfig) -> Vec<RoutingValidationError> {
     let fault = |path, message| RoutingValidationError {
         path,
         problem: ValidationProblem::InvalidValue { message },
         suggestion: None,
     };
-    let sites = plan.sites.iter().filter_map(|(id, site)| {
+    let sites = config.sites.iter().filter_map(|(id, site)| {
         let unknown = Zone::named(&site.time_zone).err()?;
         let path = RoutingKeyPath::keys(["site", id.as_str(), "time_zone"]);
         Some(fault(path, unknown.to_string()))
     });
-    let hours = plan.hours.iter().filter_map(|(id, hours)| {
+    let hours = config.hours.iter().filter_map(|(id, hours)| {
         let (key, message) = parse_hours(hours).err()?;
         Some(fault(
             RoutingKeyPath::keys(["hours", id.as_str(), key]),
@@ -37,18 +37,18 @@ pub(crate) fn validate(plan: &RoutingConfig) -> Vec<RoutingValidationError> {
 ///
 /// # Errors
 /// Returns the invalid key and a description of the problem.
-pub fn parse_hours(plan: &HoursConfig) -> Result<Hours, (&'static str, String)> {
-    let zone = Zone::named(&plan.time_zone);
+pub fn parse_hours(config: &HoursConfig) -> Result<Hours, (&'static str, String)> {
+    let zone = Zone::named(&config.time_zone);
     let zone = zone.map_err(|unknown| ("time_zone", unknown.to_string()))?;
-    let hours = Hours::parse(zone, plan.open.iter().map(String::as_str));
+    let hours = Hours::parse(zone, config.open.iter().map(String::as_str));
     hours.map_err(|wrong| ("open", wrong.to_string()))
 }
 
 /// Parses all schedules of a routing configuration, by name. Schedules that this node cannot parse
 /// with its time zone database are omitted, so their queues stay open and their shifts are not
 /// enforced.
-pub fn parse_all_hours(plan: &RoutingConfig) -> BTreeMap<HoursId, Arc<Hours>> {
-    let parsed = plan.hours.iter().filter_map(|(name, hours)| {
+pub fn parse_all_hours(config: &RoutingConfig) -> BTreeMap<HoursId, Arc<Hours>> {
+    let parsed = config.hours.iter().filter_map(|(name, hours)| {
         let parsed = parse_hours(hours);
         if let Err((_, wrong)) = &parsed {
             tracing::warn!(%name, wrong, "failed to parse hours: their queues stay open and their shifts are not enforced");
@@ -59,10 +59,10 @@ pub fn parse_all_hours(plan: &RoutingConfig) -> BTreeMap<HoursId, Arc<Hours>> {
 }
 
 /// Builds the roster that maps each agent to their shift schedule.
-pub fn roster(plan: &RoutingConfig) -> Roster<AgentId> {
-    let hours = parse_all_hours(plan);
+pub fn roster(config: &RoutingConfig) -> Roster<AgentId> {
+    let hours = parse_all_hours(config);
     let mut roster = Roster::new();
-    for (agent, profile) in &plan.agents {
+    for (agent, profile) in &config.agents {
         let shift = profile.shift.as_ref().and_then(|name| hours.get(name));
         let added = shift.map(|hours| roster.add(agent.clone(), hours.clone()));
         if let Some(Err(full)) = added {

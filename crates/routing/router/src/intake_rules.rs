@@ -67,8 +67,8 @@ impl IntakeMatcher {
     }
 }
 
-fn text_rules(plan: &RoutingConfig) -> impl Iterator<Item = (u32, &IntakeCriteria)> {
-    let rows = (0..).zip(&plan.intake);
+fn text_rules(config: &RoutingConfig) -> impl Iterator<Item = (u32, &IntakeCriteria)> {
+    let rows = (0..).zip(&config.intake);
     let text_rules = rows.filter_map(|(at, row)| Some((at, row.criteria.as_deref()?)));
     text_rules.filter(|(_, words)| words.needs_classification())
 }
@@ -77,8 +77,8 @@ fn text_rules(plan: &RoutingConfig) -> impl Iterator<Item = (u32, &IntakeCriteri
 ///
 /// # Errors
 /// Returns an error for the first invalid keyword or pattern.
-pub fn compile(plan: &RoutingConfig) -> Result<Option<IntakeMatcher>, RoutingValidationError> {
-    let rules = text_rules(plan).map(|(_, words)| Rule {
+pub fn compile(config: &RoutingConfig) -> Result<Option<IntakeMatcher>, RoutingValidationError> {
+    let rules = text_rules(config).map(|(_, words)| Rule {
         keywords: words.keywords.clone(),
         pattern: words.pattern.clone(),
         intents: words.intents.iter().map(ToString::to_string).collect(),
@@ -90,8 +90,8 @@ pub fn compile(plan: &RoutingConfig) -> Result<Option<IntakeMatcher>, RoutingVal
         }),
         ..Rule::default()
     });
-    let rows: Vec<u32> = text_rules(plan).map(|(at, _)| at).collect();
-    let recent = text_rules(plan).filter_map(|(_, words)| words.recent.as_ref());
+    let rows: Vec<u32> = text_rules(config).map(|(at, _)| at).collect();
+    let recent = text_rules(config).filter_map(|(_, words)| words.recent.as_ref());
     let history_window_ms = recent.map(|recent| recent.within_ms).max();
     match RuleSet::compile(rules) {
         Ok(_) if rows.is_empty() => Ok(None),
@@ -120,9 +120,9 @@ pub fn compile(plan: &RoutingConfig) -> Result<Option<IntakeMatcher>, RoutingVal
 }
 
 /// Returns the training data as pairs of intent and phrase. It is empty if no rule uses an intent.
-fn phrases(plan: &RoutingConfig) -> impl Iterator<Item = (&str, &str)> {
-    let uses_intents = text_rules(plan).any(|(_, words)| !words.intents.is_empty());
-    let intents = plan.intents.iter().filter(move |_| uses_intents);
+fn phrases(config: &RoutingConfig) -> impl Iterator<Item = (&str, &str)> {
+    let uses_intents = text_rules(config).any(|(_, words)| !words.intents.is_empty());
+    let intents = config.intents.iter().filter(move |_| uses_intents);
     intents.flat_map(|(intent, phrases)| {
         phrases
             .iter()
@@ -132,16 +132,16 @@ fn phrases(plan: &RoutingConfig) -> impl Iterator<Item = (&str, &str)> {
 
 /// Trains the intent model, which takes seconds for thousands of phrases. Returns `None` if no rule
 /// uses an intent or the phrases are invalid.
-pub fn train_intents(plan: &RoutingConfig) -> Option<IntentModel> {
-    IntentModel::train(phrases(plan)).ok()
+pub fn train_intents(config: &RoutingConfig) -> Option<IntentModel> {
+    IntentModel::train(phrases(config)).ok()
 }
 
 /// Returns the validation errors in the text-matching rules and the training phrases.
-pub(crate) fn validate(plan: &RoutingConfig) -> Vec<RoutingValidationError> {
-    let rows = compile(plan).err();
-    let has_phrases = phrases(plan).next().is_some();
+pub(crate) fn validate(config: &RoutingConfig) -> Vec<RoutingValidationError> {
+    let rows = compile(config).err();
+    let has_phrases = phrases(config).next().is_some();
     let training_error = if has_phrases {
-        IntentModel::validate(phrases(plan)).err()
+        IntentModel::validate(phrases(config)).err()
     } else {
         None
     };

@@ -36,7 +36,7 @@ pub use waiting::OutboxCache;
 /// Returns the validation errors in a routing configuration's hours, keywords, patterns and intent
 /// phrases. The other crates leave these checks to this one because they require parsing.
 pub fn validate_routing_config(
-    plan: &types::routing_config::RoutingConfig,
+    config: &types::routing_config::RoutingConfig,
 ) -> Vec<topology::RoutingValidationError> {
-    [hours::validate(plan), intake_rules::validate(plan)].concat()
+    [hours::validate(config), intake_rules::validate(config)].concat()
 }

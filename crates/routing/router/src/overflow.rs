@@ -193,14 +193,14 @@ impl OverflowController {
         reports: &BTreeMap<CellId, LoadReport>,
     ) -> Vec<OverflowQueue> {
         let (now_ms, state) = (inputs.now_ms, inputs.state);
-        let Some(plan) = state
+        let Some(config) = state
             .routing_config()
             .filter(|_| now_ms >= self.next_check_ms)
         else {
             return Vec::new();
         };
         self.next_check_ms = now_ms.saturating_add(ROUND_MS);
-        let queues = plan.queues.iter();
+        let queues = config.queues.iter();
         let queues: Vec<_> = queues
             .filter(|(queue, rules)| needs_overflow_check(state, queue, rules))
             .collect();
@@ -228,7 +228,7 @@ impl OverflowController {
             // Conversations that wait for a specific agent can coexist with idle agents, in which
             // case the next customer does not wait.
             let is_free = |channel| state.is_idle_for(queue, channel, current);
-            let is_slow = by_wait && !plan.channels.keys().any(is_free);
+            let is_slow = by_wait && !config.channels.keys().any(is_free);
             let rates = is_slow.then(|| (inputs.rates)(queue)).flatten();
             let observed = OverflowInputs {
                 load,
@@ -329,8 +329,8 @@ mod tests {
 
     /// Returns a queue with one overflow step per trigger.
     fn rules(trigger: impl IntoIterator<Item = OverflowTrigger>) -> QueueConfig {
-        let plan = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
-        let mut rules = plan.queues.into_values().next().unwrap();
+        let config = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+        let mut rules = config.queues.into_values().next().unwrap();
         let steps = trigger.into_iter().map(|trigger| Step {
             after_ms: 300_000,
             trigger,

@@ -14,17 +14,17 @@ use super::step_test::RouterFixture;
 #[test]
 fn overflow_starts_immediately_when_residency_excludes_all_staffed_agents() {
     let within = Residency::restricted_to([SiteId::new("iad").unwrap()].into());
-    let mut plan = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+    let mut config = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
     let account = AccountId::new("web-de").unwrap();
-    plan.channel_accounts.get_mut(&account).unwrap().residency = within.clone();
-    for queue in plan.queues.values_mut() {
+    config.channel_accounts.get_mut(&account).unwrap().residency = within.clone();
+    for queue in config.queues.values_mut() {
         queue.overflow = vec![OverflowStep {
             after_ms: 600_000,
             trigger: OverflowTrigger::default(),
             requires: Vec::new(),
         }];
     }
-    let mut fixture = RouterFixture::from_config(plan);
+    let mut fixture = RouterFixture::from_config(config);
     fixture.log_in("anna-becker", AgentStatus::Ready);
     fixture.log_in("grace-miller", AgentStatus::Ready);
     fixture.open("ann");

@@ -43,7 +43,7 @@ impl ShiftTracker {
     /// Returns the shift changes to propose for the agents that this cell manages.
     pub(crate) fn poll(&mut self, inputs: &RouterInputs<'_>) -> Vec<SetShift> {
         let (state, now_ms, wall_ms) = (inputs.state, inputs.now_ms, inputs.wall_ms);
-        let Some(plan) = state
+        let Some(config) = state
             .routing_config()
             .filter(|_| now_ms >= self.next_check_ms)
         else {
@@ -54,7 +54,7 @@ impl ShiftTracker {
         abrupt_ends.retain(|_, since_ms| now_ms < since_ms.saturating_add(2 * GRACE_MS));
         let version = state.meta().config_version;
         if self.roster.as_ref().is_none_or(|(of, _)| *of != version) {
-            self.roster = Some((version, roster(plan)));
+            self.roster = Some((version, roster(config)));
         }
         let Some((_, roster)) = &self.roster else {
             return Vec::new();
@@ -62,9 +62,9 @@ impl ShiftTracker {
         let work_ms = OnceCell::new();
         let bound = state.agents().filter(|agent| needs_shift_check(agent));
         let changes = bound.filter_map(|agent| {
-            let profile = plan.agents.get(&agent.name)?;
+            let profile = config.agents.get(&agent.name)?;
             let expected = || {
-                let work = work_ms.get_or_init(|| expected_handle_times(state, plan));
+                let work = work_ms.get_or_init(|| expected_handle_times(state, config));
                 let served = work.iter().filter(|(.., rules)| rules.is_eligible(profile));
                 served.map(|(queue, ms, _)| (*queue, *ms)).collect()
             };
@@ -156,9 +156,9 @@ fn shift<'q>(
 /// handle time.
 fn expected_handle_times<'p>(
     state: &State,
-    plan: &'p RoutingConfig,
+    config: &'p RoutingConfig,
 ) -> Vec<(&'p QueueId, u64, &'p QueueConfig)> {
-    let queues = plan.queues.iter().map(|(queue, rules)| {
+    let queues = config.queues.iter().map(|(queue, rules)| {
         let mean_ms = state.average_handle_time_ms([queue]);
         let work_ms = mean_ms.unwrap_or(DEFAULT_HANDLE_MS).min(HANDLE_MS_MAX);
         (queue, work_ms, rules)
@@ -228,9 +228,9 @@ mod tests {
 
     #[test]
     fn only_agents_with_current_or_former_shift_are_checked() {
-        let plan = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
-        let queue = plan.queues.keys().next().unwrap().clone();
-        let mut profile = plan.agents.into_values().next().unwrap();
+        let config = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+        let queue = config.queues.keys().next().unwrap().clone();
+        let mut profile = config.agents.into_values().next().unwrap();
         profile.shift = None;
         let free = Agent::new(AgentId::new("ana").unwrap(), Arc::new(profile.clone()));
         assert!(!needs_shift_check(&free));
@@ -246,8 +246,8 @@ mod tests {
     #[test]
     fn abrupt_shift_end_gets_grace_period() {
         let ana = AgentId::new("ana").unwrap();
-        let plan = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
-        let profile = plan.agents.into_values().next().unwrap();
+        let config = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+        let profile = config.agents.into_values().next().unwrap();
         let mut agent = Agent::new(ana, Arc::new(profile));
         let mut abrupt_ends = BTreeMap::new();
         assert_eq!(

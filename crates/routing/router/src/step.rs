@@ -268,7 +268,7 @@ impl Router {
                     .map(RouterAction::CreateRequest),
             );
         }
-        actions.retain(|act| self.try_begin(act, now_ms));
+        actions.retain(|agent_action| self.try_begin(agent_action, now_ms));
         actions
     }
 
@@ -505,7 +505,7 @@ fn action(inputs: &RouterInputs<'_>, due: CrossCellMessage) -> RouterAction {
         CrossCellMessage::Reserve(mut pending) => {
             let (needs, cell) = (&mut pending.criteria, pending.offer.agent_cell);
             let conversation = inputs.state.conversation(needs.conversation);
-            if let (Some(place), Some(found)) = (&mut needs.queue_priority, conversation) {
+            if let (Some(position), Some(found)) = (&mut needs.queue_priority, conversation) {
                 let waited_ms = inputs.state.waited_ms(found, inputs.cell_now);
                 let less_ms = match needs.selector {
                     AgentSelector::Any => {
@@ -515,7 +515,7 @@ fn action(inputs: &RouterInputs<'_>, due: CrossCellMessage) -> RouterAction {
                     // personal queue.
                     _ => 0,
                 };
-                place.waited_ms = waited_ms.saturating_sub(less_ms);
+                position.waited_ms = waited_ms.saturating_sub(less_ms);
             }
             RouterAction::Reserve(pending)
         }
@@ -532,7 +532,7 @@ fn cost_ms(inputs: &RouterInputs<'_>, queue: &QueueId, cell: CellId) -> u64 {
     let rules = inputs
         .state
         .routing_config()
-        .and_then(|plan| plan.queues.get(queue));
+        .and_then(|config| config.queues.get(queue));
     rules.map_or(0, |rules| match rules.local_wait_by_site_ms.is_empty() {
         true => rules.local_wait_ms,
         false => rules.site_cost_ms((inputs.site_of)(cell).as_ref()),
@@ -559,8 +559,8 @@ fn pending(due: &[CrossCellMessage]) -> (BTreeMap<CellId, u32>, RemoteQueueCount
         match criteria.queue_priority {
             None => *pending.entry(offer.agent_cell).or_default() += 1,
             Some(_) if criteria.selector != AgentSelector::Any => {}
-            Some(place) => {
-                let line = (offer.agent_cell, &criteria.queue, place.priority);
+            Some(position) => {
+                let line = (offer.agent_cell, &criteria.queue, position.priority);
                 *queued_remotely.entry(line).or_default() += 1;
             }
         }

@@ -44,12 +44,12 @@ impl RouterFixture {
 
     /// Creates a fixture from the sample routing configuration, applying `change` to each queue.
     pub(super) fn with(change: impl Fn(&mut QueueConfig)) -> Self {
-        let mut plan = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
-        plan.queues.values_mut().for_each(change);
-        Self::from_config(plan)
+        let mut config = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+        config.queues.values_mut().for_each(change);
+        Self::from_config(config)
     }
 
-    pub(super) fn from_config(plan: RoutingConfig) -> Self {
+    pub(super) fn from_config(config: RoutingConfig) -> Self {
         let mut fixture = Self {
             cell: Cell::new(CellId(1)),
             router: Router::default(),
@@ -58,7 +58,7 @@ impl RouterFixture {
         };
         fixture.apply(Command::ActivateRoutingConfig(VersionedRoutingConfig {
             version: RoutingConfigVersion(1),
-            plan: Arc::new(plan),
+            config: Arc::new(config),
         }));
         fixture
     }
@@ -512,8 +512,8 @@ fn queue_with_overflow_steps_is_queried_despite_long_queues_ahead() {
     let mut fixture = RouterFixture::new();
     let state = fixture.cell.state();
     let steps = |rules: &types::routing_config::QueueConfig| !rules.overflow.is_empty();
-    let plan = state.routing_config().unwrap();
-    let found = plan.queues.iter().find(|(_, rules)| steps(rules));
+    let config = state.routing_config().unwrap();
+    let found = config.queues.iter().find(|(_, rules)| steps(rules));
     let overflow_queue = found
         .expect("the sample has a queue with overflow steps")
         .0
@@ -608,7 +608,12 @@ fn remote_queue_position_reflects_current_wait_minus_site_cost() {
     let to = (start.conversation, start.agent_cell, start.queued);
     assert_eq!(to, (ann, WEST, true));
     let asked = fixture.commit_requests(actions).remove(0);
-    let waited_ms = |asked: &Reserve| asked.criteria.queue_priority.map(|place| place.waited_ms);
+    let waited_ms = |asked: &Reserve| {
+        asked
+            .criteria
+            .queue_priority
+            .map(|position| position.waited_ms)
+    };
     assert_eq!(waited_ms(&asked), Some(20_000 - 5_000 - 2_000));
     fixture.complete(
         RouterAction::Reserve(asked),
@@ -644,11 +649,11 @@ fn called_in_reserve_agent_gets_work_until_next_shift_ends() {
     let text = format!("{}\n{shift}\n", codec::routing_toml::SAMPLE);
     let anna = AgentId::new("anna-becker").unwrap();
     let at = |pool| {
-        let mut plan = codec::routing_toml::parse(&text).unwrap();
-        let profile = plan.agents.get_mut(&anna).unwrap();
+        let mut config = codec::routing_toml::parse(&text).unwrap();
+        let profile = config.agents.get_mut(&anna).unwrap();
         profile.shift = Some("early".parse().unwrap());
         profile.pool = pool;
-        let mut fixture = RouterFixture::from_config(plan);
+        let mut fixture = RouterFixture::from_config(config);
         fixture.advance_ms(1_000);
         let mut states = Vec::new();
         fixture.log_in("anna-becker", AgentStatus::Ready);

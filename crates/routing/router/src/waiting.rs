@@ -185,7 +185,7 @@ impl WaitingCache {
 fn has_remote_cost(state: &State, queue: &QueueId) -> bool {
     let rules = state
         .routing_config()
-        .and_then(|plan| plan.queues.get(queue));
+        .and_then(|config| config.queues.get(queue));
     rules.is_some_and(|rules| rules.has_costs())
 }
 
@@ -208,13 +208,13 @@ fn cost_budget_ms(
 /// conversations' positions.
 fn overflow_categories(state: &State, kinds: &BTreeSet<WorkCategory>) -> Vec<WorkCategory> {
     let requested: BTreeSet<&QueueId> = kinds.iter().map(|kind| &kind.queue).collect();
-    let Some((plan, channel)) = state
+    let Some((config, channel)) = state
         .routing_config()
-        .and_then(|plan| Some((plan, plan.channels.keys().next()?)))
+        .and_then(|config| Some((config, config.channels.keys().next()?)))
     else {
         return Vec::new();
     };
-    let queues = plan.queues.iter();
+    let queues = config.queues.iter();
     let queues = queues.filter(|(queue, rules)| {
         needs_overflow_check(state, queue, rules) && !requested.contains(queue)
     });

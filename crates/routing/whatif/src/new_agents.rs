@@ -12,14 +12,18 @@ use crate::recording::Recording;
 use crate::workload::{DutyChange, DutyStatus, SimulatedAgent, Workload};
 
 /// Adds the named agents to the recording and schedules their shifts up to the last arrival.
-pub(crate) fn add_new_agents(recording: &mut Recording, plan: &RoutingConfig, names: &[&AgentId]) {
-    let roster = router::roster(plan);
+pub(crate) fn add_new_agents(
+    recording: &mut Recording,
+    config: &RoutingConfig,
+    names: &[&AgentId],
+) {
+    let roster = router::roster(config);
     let start_ms = recording.start_wall_ms;
     let workload = &mut recording.workload;
     let last = workload.customers.last();
     let end_ms = start_ms + last.map_or(0, |last| last.at_ms);
     for name in names.iter().copied() {
-        let Some(profile) = plan.agents.get(name) else {
+        let Some(profile) = config.agents.get(name) else {
             continue;
         };
         let (agent, cell) = (

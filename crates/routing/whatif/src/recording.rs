@@ -97,12 +97,12 @@ impl Recorder {
 
     /// Returns the most recent routing configuration that was active.
     pub fn routing_config(&self) -> Option<&Arc<RoutingConfig>> {
-        let plans = self
+        let configs = self
             .cells
             .values()
             .filter_map(|history| history.routing_config.as_ref());
-        let newest = plans.max_by_key(|(version, _)| *version);
-        newest.map(|(_, plan)| plan)
+        let newest = configs.max_by_key(|(version, _)| *version);
+        newest.map(|(_, config)| config)
     }
 
     /// Returns how many times the routing configuration changed during `covered_period`.
@@ -321,10 +321,10 @@ impl Recorder {
 
 /// Returns a function that finds the intake rules that match a customer's first message and
 /// history, as a leader would.
-fn intake_matcher(plan: &RoutingConfig) -> impl Fn(&ContactRecord) -> Vec<u32> {
+fn intake_matcher(config: &RoutingConfig) -> impl Fn(&ContactRecord) -> Vec<u32> {
     let (reader, intents) = (
-        intake_rules::compile(plan).ok().flatten(),
-        intake_rules::train_intents(plan),
+        intake_rules::compile(config).ok().flatten(),
+        intake_rules::train_intents(config),
     );
     move |record| {
         let first = record.first_message.as_ref();

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use acd::command::{Command, Entry, IntakeMatches, Open, OutOfHours};
 use acd::cross_cell::ReservationReply;
-use acd::event::Event as Said;
+use acd::event::Event as AcdEvent;
 use acd::reply::{CommandResult, Reply};
 use acd::{Applied, Cell};
 use platform::Random;
@@ -201,8 +201,8 @@ impl Simulator<'_> {
     /// Applies the routing configuration to every cell and schedules the workload.
     fn initialize(&mut self) {
         for cell in 0..self.cells.len() {
-            let plan = cells::adopt_config(self.config.routing_config.clone());
-            let _ = self.propose(cell, plan);
+            let config = cells::adopt_config(self.config.routing_config.clone());
+            let _ = self.propose(cell, config);
         }
         let Workload {
             pauses,
@@ -258,11 +258,11 @@ impl Simulator<'_> {
     fn on_arrival(&mut self, at: usize) {
         let customer = self.workload.customers[at];
         let contact = &self.workload.contacts[customer.contact];
-        let plan = &self.config.routing_config;
+        let config = &self.config.routing_config;
         // Clients follow the active routing configuration and send only the attributes that it
         // declares.
         let message = contact.attributes.iter();
-        let message = message.filter(|message| plan.check_attribute(message).is_ok());
+        let message = message.filter(|message| config.check_attribute(message).is_ok());
         let mut open = Open {
             queue: contact.queue.clone(),
             language: contact.language.clone(),
@@ -359,8 +359,8 @@ impl Simulator<'_> {
             self.event_queue
                 .schedule(at_ms, SimulationEvent::Tick(cell));
         }
-        let look_ms = self.cells[cell].last_poll_ms + POLL_INTERVAL_MS;
-        self.schedule_poll(cell, look_ms.max(self.now_ms));
+        let poll_ms = self.cells[cell].last_poll_ms + POLL_INTERVAL_MS;
+        self.schedule_poll(cell, poll_ms.max(self.now_ms));
         self.log_out_finished_agents(cell);
         reply
     }
@@ -370,8 +370,8 @@ impl Simulator<'_> {
         (self.observer)(&self.cells[cell].cell, &entry, &applied);
         for event in &applied.events {
             match event {
-                Said::OfferMade(made) => self.on_offer(made),
-                Said::PhaseChanged {
+                AcdEvent::OfferMade(made) => self.on_offer(made),
+                AcdEvent::PhaseChanged {
                     conversation,
                     phase,
                     ..

@@ -213,11 +213,11 @@ fn populated_cell() -> BenchCell {
         sessions: BTreeMap::new(),
         ids: Vec::new(),
     };
-    let plan = VersionedRoutingConfig {
+    let config = VersionedRoutingConfig {
         version: RoutingConfigVersion(1),
-        plan: Arc::new(routing_config()),
+        config: Arc::new(routing_config()),
     };
-    log.apply(Command::ActivateRoutingConfig(plan));
+    log.apply(Command::ActivateRoutingConfig(config));
     for n in 0..AGENTS {
         let agent: AgentId = name(&format!("agent-{n:03}"));
         let done = log.apply(Command::LogIn(LogIn {

@@ -233,7 +233,7 @@ fn main() {
     };
     log.apply(Command::ActivateRoutingConfig(VersionedRoutingConfig {
         version: RoutingConfigVersion(1),
-        plan: Arc::new(routing_config()),
+        config: Arc::new(routing_config()),
     }));
     (0..AGENTS).for_each(|n| log.log_in(n));
     let mut opened = Vec::with_capacity(CONVERSATIONS as usize);

@@ -25,9 +25,9 @@ const STEP: Duration = Duration::from_millis(50);
 const STEPS_MAX: usize = 2_000;
 
 /// Disables the customer rate limit and the queue length limits.
-fn disable_limits(plan: &mut RoutingConfig) {
-    plan.policy.customer_commands_max = 0;
-    for queue in plan.queues.values_mut() {
+fn disable_limits(config: &mut RoutingConfig) {
+    config.policy.customer_commands_max = 0;
+    for queue in config.queues.values_mut() {
         queue.waiting_max = u32::MAX;
     }
 }

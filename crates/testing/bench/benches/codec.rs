@@ -91,11 +91,11 @@ fn messages(criterion: &mut Criterion) {
 
 fn snapshots(criterion: &mut Criterion) {
     const CONVERSATIONS: u64 = 10_000;
-    let plan = codec::routing_toml::parse(codec::routing_toml::SAMPLE)
+    let config = codec::routing_toml::parse(codec::routing_toml::SAMPLE)
         .expect("the sample configuration is valid");
     let adopted = VersionedRoutingConfig {
         version: RoutingConfigVersion(1),
-        plan: std::sync::Arc::new(plan),
+        config: std::sync::Arc::new(config),
     };
     let mut cell = Cell::new(CellId(1));
     let adopt = Entry {
@@ -124,11 +124,11 @@ fn snapshots(criterion: &mut Criterion) {
 
 /// Returns a cell at the newest state machine version with one open conversation.
 fn cell_with_conversation() -> Cell {
-    let plan = codec::routing_toml::parse(codec::routing_toml::SAMPLE)
+    let config = codec::routing_toml::parse(codec::routing_toml::SAMPLE)
         .expect("the sample configuration is valid");
     let adopted = VersionedRoutingConfig {
         version: RoutingConfigVersion(1),
-        plan: std::sync::Arc::new(plan),
+        config: std::sync::Arc::new(config),
     };
     let mut cell = Cell::new(CellId(1));
     let commands = [

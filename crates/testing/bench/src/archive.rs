@@ -184,9 +184,9 @@ async fn run_conversations(
         }
         let ended = number + 1;
         if ended % poll_interval == 0 {
-            let look = memory_sample(cluster, ended).await?;
-            eprintln!("{}", look.summary());
-            memory.push(look);
+            let sample = memory_sample(cluster, ended).await?;
+            eprintln!("{}", sample.summary());
+            memory.push(sample);
         }
     }
     Ok((sampled, memory))

@@ -19,14 +19,14 @@ use tokio::time::timeout;
 pub(crate) const WAIT: Duration = Duration::from_secs(60);
 
 pub(crate) fn client_of(env: &Env, addresses: &[String]) -> Client {
-    let (network, random, lane) = (env.network.clone(), env.random.fork(), env.edge.clone());
+    let (network, random, executor) = (env.network.clone(), env.random.fork(), env.edge.clone());
     let seams = ClientDeps {
         dial: Arc::new(move |address: String| {
             let network = network.clone();
             async move { Ok(Box::new(network.dial(&address).await?) as BoxIo) }
         }),
         random: Arc::new(move || random.next_u64()),
-        spawn: Arc::new(move |name: &'static str, task| lane.spawn(name, task).detach()),
+        spawn: Arc::new(move |name: &'static str, task| executor.spawn(name, task).detach()),
     };
     Client::connect_with(addresses.to_vec(), Options::default(), seams).unwrap()
 }
@@ -80,9 +80,9 @@ pub(crate) async fn addresses_leader_last(dev: &DevCluster) -> (Vec<String>, usi
 }
 
 /// Signs in every English-speaking agent.
-pub(crate) fn desks(client: &Client) -> Vec<AgentSession> {
-    let plan = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
-    let names = plan
+pub(crate) fn start_agent_sessions(client: &Client) -> Vec<AgentSession> {
+    let config = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+    let names = config
         .agents
         .iter()
         .filter(|(_, agent)| agent.languages.keys().any(|tag| tag.as_str() == "en"));
@@ -100,12 +100,12 @@ pub(crate) fn desks(client: &Client) -> Vec<AgentSession> {
 /// Waits until one of the agents accepts the conversation. Returns that agent's session and the
 /// conversation's owner epoch (its fencing token).
 pub(crate) async fn accept_by_any(
-    desks: Vec<AgentSession>,
+    sessions: Vec<AgentSession>,
     env: &Env,
     conversation: &str,
 ) -> (AgentSession, u64) {
     let (found, mut first) = platform::mailbox::bounded("test", 64);
-    for mut session in desks {
+    for mut session in sessions {
         let (found, wanted) = (found.clone(), conversation.to_owned());
         let watching = async move {
             while let Some(event) = session.next().await {
@@ -201,10 +201,10 @@ async fn conversation_across_two_nodes_is_readable_on_the_third() {
         client_of(&env, &order[1..2]),
         client_of(&env, &order[2..]),
     );
-    let desks = desks(&agents);
+    let sessions = start_agent_sessions(&agents);
     let id = open_conversation(&customers).await;
     let mut conversation = customers.customer().stream_conversation(&id, 0);
-    let (session, epoch) = accept_by_any(desks, &env, &id).await;
+    let (session, epoch) = accept_by_any(sessions, &env, &id).await;
     session.reply(&id, epoch, "how can I help?").await.unwrap();
     read_until(&mut conversation, "how can I help?").await;
     conversation.send("where is my parcel?").await.unwrap();

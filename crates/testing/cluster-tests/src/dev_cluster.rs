@@ -8,7 +8,7 @@ use grpc::api::v1::cluster_service_client::ClusterServiceClient;
 use grpc::api::v1::supervisor_service_client::SupervisorServiceClient;
 use platform::Env;
 use platform::memory::{self, MemoryDisk};
-use proto_api::v1::watch_realtime_stats_response::Response as Told;
+use proto_api::v1::watch_realtime_stats_response::Response as StatsResponse;
 use proto_api::v1::{
     GetStatusRequest, GetStatusResponse, Health, ListAgentsRequest, RealtimeStats,
     WatchRealtimeStatsRequest, WatchRealtimeStatsResponse,
@@ -64,7 +64,7 @@ fn is_ok(status: &GetStatusResponse) -> bool {
     let has_routing_config = status
         .stats
         .as_ref()
-        .is_some_and(|floor| !floor.queues.is_empty());
+        .is_some_and(|stats| !stats.queues.is_empty());
     status.health() == Health::Ok && has_routing_config
 }
 
@@ -106,8 +106,8 @@ async fn every_node_lists_agents_of_all_sites_once_all_cells_run() {
         whole.await.expect("all cells are running");
         for address in dev.api_addresses() {
             let channel = link::connect(env.network.clone(), address, None).await;
-            let mut floor = SupervisorServiceClient::new(channel.unwrap());
-            let listed = floor.list_agents(ListAgentsRequest::default()).await;
+            let mut supervisor = SupervisorServiceClient::new(channel.unwrap());
+            let listed = supervisor.list_agents(ListAgentsRequest::default()).await;
             assert_eq!(listed.unwrap().into_inner().agents.len(), 40, "{seed}");
         }
         dev.shutdown().await;
@@ -198,15 +198,15 @@ pub(super) async fn join_node_at(env: &Env, dev: &DevCluster, (at, name): (usize
     node
 }
 
-async fn view(floor: &mut Streaming<WatchRealtimeStatsResponse>) -> RealtimeStats {
-    let message = timeout(Duration::from_secs(10), floor.message()).await;
+async fn view(stream: &mut Streaming<WatchRealtimeStatsResponse>) -> RealtimeStats {
+    let message = timeout(Duration::from_secs(10), stream.message()).await;
     match message
         .expect("an update arrives in time")
         .unwrap()
         .unwrap()
         .response
     {
-        Some(Told::Stats(view)) => view,
+        Some(StatsResponse::Stats(view)) => view,
         other => panic!("expected a stats update, got {other:?}"),
     }
 }
@@ -228,17 +228,17 @@ async fn node_without_replica_serves_realtime_stats_from_any_surviving_replica()
         ..WatchRealtimeStatsRequest::default()
     };
     let mut service = SupervisorServiceClient::new(channel.unwrap());
-    let mut floor = service
+    let mut stream = service
         .watch_realtime_stats(request)
         .await
         .unwrap()
         .into_inner();
-    let first = view(&mut floor).await;
+    let first = view(&mut stream).await;
     assert_eq!(first.endpoints.len(), 3);
     assert_eq!(first.queues.len(), expected.queues.len());
     for gone in &dev.nodes()[..2] {
         gone.kill().await;
-        let later = view(&mut floor).await;
+        let later = view(&mut stream).await;
         assert_eq!(later.queues.len(), expected.queues.len());
         assert!(later.applied_index >= first.applied_index);
     }
@@ -247,14 +247,14 @@ async fn node_without_replica_serves_realtime_stats_from_any_surviving_replica()
     dev.nodes()[2].kill().await;
     let ended = timeout(Duration::from_secs(60), async {
         loop {
-            match floor
+            match stream
                 .message()
                 .await
                 .unwrap()
                 .and_then(|message| message.response)
             {
-                Some(Told::Ended(ended)) => return ended,
-                Some(Told::Stats(_)) => {}
+                Some(StatsResponse::Ended(ended)) => return ended,
+                Some(StatsResponse::Stats(_)) => {}
                 None => panic!("the stream closed without a reason"),
             }
         }

@@ -100,7 +100,12 @@ async fn divergent_follower_halts_and_others_keep_serving() {
         .expect("the status shows the halt");
     assert!(!halt.skippable && halt.reason.contains("state machine hash"));
     let start = format!("node {name}: the replica of c1 is halted");
-    assert!(status.problems.iter().any(|said| said.starts_with(&start)));
+    assert!(
+        status
+            .problems
+            .iter()
+            .any(|problem| problem.starts_with(&start))
+    );
     dev.shutdown().await;
 }
 

@@ -151,7 +151,7 @@ fn each_executor_does_io_only_for_its_own_connections() {
     };
     let production = server::production(threads).unwrap();
     let env = production.env();
-    for (purpose, lane) in [
+    for (purpose, executor) in [
         (ConnPurpose::Forwarding, "edge"),
         (ConnPurpose::Consensus, "raft"),
     ] {
@@ -170,7 +170,7 @@ fn each_executor_does_io_only_for_its_own_connections() {
             server.abort();
         });
         production.block_on(client_task).unwrap();
-        let expected = BTreeSet::from([lane.to_owned()]);
+        let expected = BTreeSet::from([executor.to_owned()]);
         assert_eq!(*io_threads.lock(), expected, "{purpose:?}");
     }
     production.shutdown(Duration::from_secs(1));

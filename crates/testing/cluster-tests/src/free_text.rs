@@ -227,10 +227,16 @@ fn opening(customer: &str) -> OpenRequest {
 }
 
 /// Opens a conversation, and returns its ID and its offer to the agent.
-async fn offered(client: &Client, desk: &mut AgentSession, open: OpenRequest) -> (String, Offer) {
+async fn offered(
+    client: &Client,
+    session: &mut AgentSession,
+    open: OpenRequest,
+) -> (String, Offer) {
     let id = client.customer().open(open).await.unwrap().conversation_id;
     loop {
-        let event = timeout(WAIT, desk.next()).await.expect("an offer arrives");
+        let event = timeout(WAIT, session.next())
+            .await
+            .expect("an offer arrives");
         if let AgentSessionEvent::Offer(offer) = event.expect("the session is open")
             && offer
                 .conversation
@@ -242,13 +248,13 @@ async fn offered(client: &Client, desk: &mut AgentSession, open: OpenRequest) ->
     }
 }
 
-async fn write_next_status(client: &Client, desk: &mut AgentSession, markers: &mut Markers) {
-    let (id, offer) = offered(client, desk, opening("busy")).await;
-    desk.accept(&offer).await.unwrap();
+async fn write_next_status(client: &Client, session: &mut AgentSession, markers: &mut Markers) {
+    let (id, offer) = offered(client, session, opening("busy")).await;
+    session.accept(&offer).await.unwrap();
     let next = markers.not_ready("SetNextStatusRequest.status.reason");
-    desk.set_next_status(next).await.unwrap();
+    session.set_next_status(next).await.unwrap();
     markers.read_back(&agent(client, GRACE).await);
-    desk.set_next_status(None).await.unwrap();
+    session.set_next_status(None).await.unwrap();
     end(client, &id, "done".to_owned()).await;
 }
 
@@ -263,34 +269,37 @@ async fn end(client: &Client, id: &str, reason: String) {
 }
 
 /// Plays a conversation that the agent answers and the customer rates.
-async fn answered(client: &Client, desk: &mut AgentSession, markers: &mut Markers) -> String {
+async fn answered(client: &Client, session: &mut AgentSession, markers: &mut Markers) -> String {
     let open = OpenRequest {
         display_name: markers.public("OpenRequest.display_name"),
         topics: vec![markers.public("OpenRequest.topics")],
         text: markers.public("OpenRequest.text"),
         ..opening("answered")
     };
-    let (id, offer) = offered(client, desk, open).await;
-    let epoch = desk.accept(&offer).await.unwrap().owner_epoch;
+    let (id, offer) = offered(client, session, open).await;
+    let epoch = session.accept(&offer).await.unwrap().owner_epoch;
     let send = SendRequest {
         conversation_id: id.clone(),
         text: markers.public("SendRequest.text"),
         ..Default::default()
     };
     client.customer().send(send).await.unwrap();
-    desk.reply(&id, epoch, &markers.public("ReplyRequest.text"))
+    session
+        .reply(&id, epoch, &markers.public("ReplyRequest.text"))
         .await
         .unwrap();
-    desk.note(&id, epoch, &markers.staff("AddNoteRequest.text"))
+    session
+        .note(&id, epoch, &markers.staff("AddNoteRequest.text"))
         .await
         .unwrap();
-    desk.close(
-        &id,
-        epoch,
-        &markers.staff("CloseConversationRequest.reason"),
-    )
-    .await
-    .unwrap();
+    session
+        .close(
+            &id,
+            epoch,
+            &markers.staff("CloseConversationRequest.reason"),
+        )
+        .await
+        .unwrap();
     let rate = RateRequest {
         conversation_id: id.clone(),
         score: 4,
@@ -302,14 +311,15 @@ async fn answered(client: &Client, desk: &mut AgentSession, markers: &mut Marker
 }
 
 /// Plays a conversation that the agent declines and the customer abandons.
-async fn declined(client: &Client, desk: &mut AgentSession, markers: &mut Markers) -> String {
-    let (id, offer) = offered(client, desk, opening("declined")).await;
-    desk.decline(
-        &offer.offer_id,
-        &markers.staff("DeclineOfferRequest.reason"),
-    )
-    .await
-    .unwrap();
+async fn declined(client: &Client, session: &mut AgentSession, markers: &mut Markers) -> String {
+    let (id, offer) = offered(client, session, opening("declined")).await;
+    session
+        .decline(
+            &offer.offer_id,
+            &markers.staff("DeclineOfferRequest.reason"),
+        )
+        .await
+        .unwrap();
     let close = CloseRequest {
         conversation_id: id.clone(),
         reason: markers.staff("CloseRequest.reason"),
@@ -320,18 +330,19 @@ async fn declined(client: &Client, desk: &mut AgentSession, markers: &mut Marker
 }
 
 /// Plays a conversation that the agent transfers and that is then quarantined.
-async fn transferred(client: &Client, desk: &mut AgentSession, markers: &mut Markers) -> String {
-    let (id, offer) = offered(client, desk, opening("transferred")).await;
-    let epoch = desk.accept(&offer).await.unwrap().owner_epoch;
+async fn transferred(client: &Client, session: &mut AgentSession, markers: &mut Markers) -> String {
+    let (id, offer) = offered(client, session, opening("transferred")).await;
+    let epoch = session.accept(&offer).await.unwrap().owner_epoch;
     let to = TransferDestination::Queue("travel-zh".to_owned());
-    desk.transfer(
-        &id,
-        epoch,
-        to,
-        &markers.staff("TransferConversationRequest.note"),
-    )
-    .await
-    .unwrap();
+    session
+        .transfer(
+            &id,
+            epoch,
+            to,
+            &markers.staff("TransferConversationRequest.note"),
+        )
+        .await
+        .unwrap();
     let triggers_defect = SendRequest {
         conversation_id: id.clone(),
         text: "\u{2620} decide".to_owned(),
@@ -354,9 +365,9 @@ async fn transferred(client: &Client, desk: &mut AgentSession, markers: &mut Mar
 }
 
 /// Plays a conversation that a supervisor moves around and ends.
-async fn supervised(client: &Client, desk: &mut AgentSession, markers: &mut Markers) -> String {
+async fn supervised(client: &Client, session: &mut AgentSession, markers: &mut Markers) -> String {
     use supervisor_service_transfer_conversation_request::Target;
-    let (id, _) = offered(client, desk, opening("supervised")).await;
+    let (id, _) = offered(client, session, opening("supervised")).await;
     let requeue = RequeueConversationRequest {
         conversation_id: id.clone(),
         supervisor: "mia".to_owned(),
@@ -430,21 +441,21 @@ async fn every_free_text_field_can_be_read_back() {
     let markers = &mut Markers::default();
     write_agent_fields(&client, markers).await;
     write_queue_fields(&client, markers).await;
-    let mut desk = client.agent().start_session(AgentLogin {
+    let mut session = client.agent().start_session(AgentLogin {
         agent: GRACE.to_owned(),
         ready: true,
         ..Default::default()
     });
-    write_next_status(&client, &mut desk, markers).await;
+    write_next_status(&client, &mut session, markers).await;
     let ids = [
-        answered(&client, &mut desk, markers).await,
-        declined(&client, &mut desk, markers).await,
-        supervised(&client, &mut desk, markers).await,
-        transferred(&client, &mut desk, markers).await,
+        answered(&client, &mut session, markers).await,
+        declined(&client, &mut session, markers).await,
+        supervised(&client, &mut session, markers).await,
+        transferred(&client, &mut session, markers).await,
     ];
     assert_readable(&client, &ids, markers).await;
     // Logging out also ends any wrap-up.
-    desk.log_out().await.unwrap();
+    session.log_out().await.unwrap();
     sleep(SEAL_WAIT).await;
     for id in &ids {
         evicted(&dev, id).await;

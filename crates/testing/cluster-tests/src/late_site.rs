@@ -175,7 +175,7 @@ async fn new_site_customers_and_agents_move_to_its_cell_and_open_conversations_s
     session.log_out().await.unwrap();
     drop(session);
     tokio::time::sleep(WAIT).await;
-    let _desk = sign_in_rosa(&client);
+    let _session = sign_in_rosa(&client);
     let is_there = async {
         while !has_session(&late, own) {
             tokio::time::sleep(Duration::from_millis(50)).await;

@@ -24,8 +24,8 @@ use tonic::transport::{Endpoint, Uri};
 use tonic::{Code, Request};
 
 use crate::conversations::{
-    accept_by_any, addresses_leader_last, client_of, desks, formed, formed_with, open_conversation,
-    open_conversation_as, read_until,
+    accept_by_any, addresses_leader_last, client_of, formed, formed_with, open_conversation,
+    open_conversation_as, read_until, start_agent_sessions,
 };
 use crate::divergence::{halted, wait_for_hash_chain};
 
@@ -79,7 +79,7 @@ pub(crate) async fn dialogue(env: &Env, customers: &Client, agents: &Client) {
         refused,
         _,
     ] = CANARIES;
-    let desks = desks(agents);
+    let sessions = start_agent_sessions(agents);
     let open = OpenRequest {
         account: "web-us".to_owned(),
         customer: key.to_owned(),
@@ -91,23 +91,23 @@ pub(crate) async fn dialogue(env: &Env, customers: &Client, agents: &Client) {
     let id = customers.customer().open(open).await.unwrap();
     let id = id.conversation_id;
     let mut conversation = customers.customer().stream_conversation(&id, 0);
-    let (desk, epoch) = accept_by_any(desks, env, &id).await;
-    desk.reply(&id, epoch, reply).await.unwrap();
+    let (session, epoch) = accept_by_any(sessions, env, &id).await;
+    session.reply(&id, epoch, reply).await.unwrap();
     read_until(&mut conversation, reply).await;
     conversation.send(question).await.unwrap();
-    desk.note(&id, epoch, note).await.unwrap();
+    session.note(&id, epoch, note).await.unwrap();
     let long = refused.repeat(64 * 1024 / refused.len() + 1);
     assert!(
         conversation.send(&long).await.is_err(),
         "the message is too long"
     );
     let elsewhere = TransferDestination::Queue("no-such-queue".to_owned());
-    assert!(desk.transfer(&id, epoch, elsewhere, note).await.is_err());
-    let stale = desk.reply(&id, epoch + 7, refused).await;
+    assert!(session.transfer(&id, epoch, elsewhere, note).await.is_err());
+    let stale = session.reply(&id, epoch + 7, refused).await;
     assert!(stale.is_err(), "the owner epoch is stale");
     let customer = customers.customer();
     customer.transcript_with_notes(&id).await.unwrap();
-    desk.close(&id, epoch, reason).await.unwrap();
+    session.close(&id, epoch, reason).await.unwrap();
     let rating = RateRequest {
         conversation_id: id.clone(),
         score: 5,

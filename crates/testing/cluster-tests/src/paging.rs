@@ -13,7 +13,7 @@ use tokio::time::sleep;
 
 use crate::archiving::{SEAL_WAIT, evicted};
 use crate::conversations::{
-    client_of, desks, formed_with, open_conversation_as, slow_heartbeat_options,
+    client_of, formed_with, open_conversation_as, slow_heartbeat_options, start_agent_sessions,
 };
 use crate::multi_cell::start_with_cell_per_site;
 
@@ -90,7 +90,7 @@ async fn open_conversations_appear_once_despite_offers_transfers_and_failover() 
                     .await
                     .unwrap();
             }
-            2 => sessions = desks(&client),
+            2 => sessions = start_agent_sessions(&client),
             4 => dev.nodes()[2].kill().await,
             _ => {}
         }

@@ -12,7 +12,7 @@ use crate::dev_cluster::{join_second_node, status_until};
 use crate::error_reasons::formed;
 
 pub(super) fn site_state(status: &GetStatusResponse, site: &str) -> SiteState {
-    let mut sites = status.stats.iter().flat_map(|floor| &floor.sites);
+    let mut sites = status.stats.iter().flat_map(|stats| &stats.sites);
     let found = sites.find(|view| view.site == site);
     found.map_or(SiteState::Unspecified, |view| view.state())
 }

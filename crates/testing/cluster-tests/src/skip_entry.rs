@@ -18,8 +18,8 @@ use server::dev::DevCluster;
 use tokio::time::timeout;
 
 use crate::conversations::{
-    WAIT, addresses_leader_last, client_of, desks, formed, open_conversation, open_conversation_as,
-    texts,
+    WAIT, addresses_leader_last, client_of, formed, open_conversation, open_conversation_as,
+    start_agent_sessions, texts,
 };
 use crate::dev_cluster::{status, status_until};
 use crate::divergence::{cell, halted, message, wait_for_hash_chain};
@@ -264,7 +264,7 @@ async fn quarantined_conversation_regains_queue_position_when_unquarantined() {
     assert!(!is_quarantined, "{why:?}");
     assert_eq!((position, explained(&client, &later).await.1), (1, 2));
     message(&client, &id, "at last").await;
-    let session = desks(&client).swap_remove(0);
+    let session = start_agent_sessions(&client).swap_remove(0);
     assert_eq!(offered_first(session).await, id);
     dev.shutdown().await;
 }

@@ -301,7 +301,7 @@ async fn new_cluster_has_no_queues_or_agents_and_limits_floods() {
     let applied = control.wait_for(|state| !state.routing_configs.is_empty());
     drop(timeout(Duration::from_secs(20), applied).await.unwrap());
     let state = control.latest();
-    let routing = &state.routing_configs.last().unwrap().plan;
+    let routing = &state.routing_configs.last().unwrap().config;
     assert!(routing.queues.is_empty() && routing.agents.is_empty());
     assert!(routing.policy.customer_commands_max > 0);
     node.kill().await;

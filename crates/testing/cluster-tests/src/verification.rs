@@ -260,12 +260,12 @@ async fn control_snapshot_that_differs_from_the_log_is_reported() {
     let (index, control) = (whole.groups[0].last, whole.control.unwrap());
     snapshot_of_control(&env, "fra", (index, &control)).await;
     assert_eq!(verify_site(&disk, "fra").await[0].violation, None);
-    let mut parts = control.state().clone();
-    parts.cluster.as_mut().unwrap().name.push_str(" of others");
+    let mut state = control.state().clone();
+    state.cluster.as_mut().unwrap().name.push_str(" of others");
     snapshot_of_control(
         &env,
         "fra",
-        (index, &ControlStateMachine::from_state(parts)),
+        (index, &ControlStateMachine::from_state(state)),
     )
     .await;
     let reports = verify_site(&disk, "fra").await;

@@ -90,7 +90,7 @@ fn stream(up: ForwardStreamRequest, bytes: usize) {
                 .and_then(|conversation| convert::send(&send, conversation)),
             _ => return,
         },
-        Some(forward_stream_request::Request::AgentSession(work)) => match act(work) {
+        Some(forward_stream_request::Request::AgentSession(work)) => match action_command(work) {
             Some(command) => command,
             None => return,
         },
@@ -143,7 +143,9 @@ fn convert_at_leader(call: &ForwardCall) -> Option<Result<Command, Refusal>> {
         }
         CloseRequest::PATH => convert::close(call.request()?),
         RateRequest::PATH => convert::rate(call.request()?),
-        AgentActionRequest::PATH => return act(call.request::<AgentActionRequest>()?.action?),
+        AgentActionRequest::PATH => {
+            return action_command(call.request::<AgentActionRequest>()?.action?);
+        }
         EndConversationRequest::PATH => convert::end(call.request()?),
         SupervisorServiceTransferConversationRequest::PATH => convert::transfer(call.request()?),
         RequeueConversationRequest::PATH => convert::requeue(call.request()?),
@@ -170,7 +172,7 @@ fn convert_at_leader(call: &ForwardCall) -> Option<Result<Command, Refusal>> {
     })
 }
 
-fn act(work: AgentSessionRequest) -> Option<Result<Command, Refusal>> {
+fn action_command(work: AgentSessionRequest) -> Option<Result<Command, Refusal>> {
     let request = work.request?;
     if let agent_session_request::Request::Hello(hello) = &request {
         return Some(convert::log_in(hello, SITE).map(Command::LogIn));

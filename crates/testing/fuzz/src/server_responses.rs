@@ -27,9 +27,9 @@ use proto_api::v1::{
     ActionDone, ActionRefused, AgentSessionResponse, AgentSessionWelcome, AssignedConversation,
     ConversationItem, ConversationRemoved, ConversationStreamRefusal, ConversationStreamWelcome,
     ConversationSummary, Endpoint, ErrorReason, GetTranscriptResponse, Indicator, Interrupted,
-    Message as Said, Offer, OfferEnded, ReplyRequest, SendRequest, SendResponse, SnapshotComplete,
-    StreamConversationResponse, StreamEnded, TranscriptItem, agent_session_request,
-    agent_session_response, stream_conversation_response, transcript_item,
+    Message as ApiMessage, Offer, OfferEnded, ReplyRequest, SendRequest, SendResponse,
+    SnapshotComplete, StreamConversationResponse, StreamEnded, TranscriptItem,
+    agent_session_request, agent_session_response, stream_conversation_response, transcript_item,
 };
 use tonic::{Code, Status};
 
@@ -144,7 +144,7 @@ fn connect(answers: Vec<Vec<Vec<u8>>>, end: Status) -> Client {
         responses: Mutex::new(answers.into()),
         end,
     });
-    let (servers, lane, random) = (env.edge.clone(), env.edge.clone(), env.random.fork());
+    let (servers, executor, random) = (env.edge.clone(), env.edge.clone(), env.random.fork());
     let seams = ClientDeps {
         dial: Arc::new(move |_address: String| {
             let (near, far) = tokio::io::duplex(PIPE_BYTES);
@@ -159,7 +159,7 @@ fn connect(answers: Vec<Vec<Vec<u8>>>, end: Status) -> Client {
             async move { Ok::<_, std::io::Error>(Box::new(near) as BoxIo) }
         }),
         random: Arc::new(move || random.next_u64()),
-        spawn: Arc::new(move |name: &'static str, task| lane.spawn(name, task).detach()),
+        spawn: Arc::new(move |name: &'static str, task| executor.spawn(name, task).detach()),
     };
     Client::connect_with(["server:1"], Options::default(), seams).expect("the address is valid")
 }
@@ -346,10 +346,10 @@ fn seed(kind: u8, end: &Status, messages: &[Vec<u8>]) -> Vec<u8> {
 }
 
 fn item(sequence: u64) -> TranscriptItem {
-    let payload = Said {
+    let payload = ApiMessage {
         request_id: format!("m-{sequence}"),
         text: "你好".to_owned(),
-        ..Said::default()
+        ..ApiMessage::default()
     };
     TranscriptItem {
         sequence,

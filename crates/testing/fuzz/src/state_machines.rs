@@ -24,7 +24,7 @@ pub fn cell_entry(data: &[u8]) {
     );
     // Only valid routing configurations are ever proposed.
     if let Command::ActivateRoutingConfig(adopted) = &entry.command
-        && !codec::routing_config::validate_routing_config(&adopted.plan).is_empty()
+        && !codec::routing_config::validate_routing_config(&adopted.config).is_empty()
     {
         return;
     }
@@ -41,11 +41,11 @@ pub fn control_entry(data: &[u8]) {
     };
     let written = codec::control::encode_entry(&entry);
     assert_eq!(codec::control::decode_entry(&written), Ok(entry.clone()));
-    if let ControlCommand::ApplyPlan(apply) = &entry.command {
-        let stored = codec::routing_config::encode_routing_config(&apply.plan);
+    if let ControlCommand::ApplyRoutingConfig(apply) = &entry.command {
+        let stored = codec::routing_config::encode_routing_config(&apply.config);
         assert_eq!(
             codec::routing_config::decode_routing_config(&stored).as_ref(),
-            Ok(&*apply.plan)
+            Ok(&*apply.config)
         );
     }
     fixtures::with_control(|control| {

@@ -28,16 +28,16 @@ pub fn routing_config(data: &[u8]) {
     };
     let lines = text.lines().count() as u32 + 1;
     match codec::routing_toml::parse_unchecked(text) {
-        Ok(plan) => {
-            let stored = codec::routing_config::encode_routing_config(&plan);
+        Ok(config) => {
+            let stored = codec::routing_config::encode_routing_config(&config);
             assert_eq!(
                 codec::routing_config::decode_routing_config(&stored).as_ref(),
-                Ok(&plan)
+                Ok(&config)
             );
-            let rendered = codec::routing_toml::render(&plan);
+            let rendered = codec::routing_toml::render(&config);
             let again = codec::routing_toml::parse_unchecked(&rendered);
-            assert_eq!(again.as_ref(), Ok(&plan), "{rendered}");
-            assert!(codec::routing_toml::differences(Some(&plan), &plan).is_empty());
+            assert_eq!(again.as_ref(), Ok(&config), "{rendered}");
+            assert!(codec::routing_toml::differences(Some(&config), &config).is_empty());
         }
         Err(faults) => {
             assert!(
@@ -53,9 +53,9 @@ pub fn routing_config(data: &[u8]) {
     }
     // The node's parser also validates hours, time zones, patterns and phrases.
     match requests::config_diff::parse(text) {
-        Ok(plan) => assert_eq!(
+        Ok(config) => assert_eq!(
             validated.as_ref(),
-            Ok(&plan),
+            Ok(&config),
             "the node's validation must be at least as strict"
         ),
         Err(faults) => assert!(faults.iter().all(|fault| fault.line <= lines)),
@@ -164,18 +164,18 @@ pub fn tokens(data: &[u8]) {
         requests::validate::conversation(text),
         requests::validate::offer(text),
     ));
-    if let Ok(Some(place)) = cell_handlers::PageCursor::parse(text) {
+    if let Ok(Some(cursor)) = cell_handlers::PageCursor::parse(text) {
         assert_eq!(
-            cell_handlers::PageCursor::parse(&place.token()),
-            Ok(Some(place))
+            cell_handlers::PageCursor::parse(&cursor.token()),
+            Ok(Some(cursor))
         );
     }
     let cells = [1, 2, u32::MAX].map(CellId);
-    if let Ok(places) = merge_pages::cell_cursors(&cells, text) {
-        assert!(places.keys().all(|cell| cells.contains(cell)));
+    if let Ok(cursors) = merge_pages::cell_cursors(&cells, text) {
+        assert!(cursors.keys().all(|cell| cells.contains(cell)));
         assert_eq!(
-            merge_pages::cell_cursors(&cells, &merge_pages::token(&places)),
-            Ok(places)
+            merge_pages::cell_cursors(&cells, &merge_pages::token(&cursors)),
+            Ok(cursors)
         );
     }
     let search = SearchArchiveRequest {

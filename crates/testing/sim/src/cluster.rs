@@ -352,9 +352,9 @@ impl Cluster {
     pub fn has_forgotten_removed(&self, index: usize) -> bool {
         self.inspector(index).is_some_and(|inspector| {
             let control = inspector.control();
-            let is_living = |id: &u64| control.member_nodes().any(|(node, _)| node.0 == *id);
+            let is_member = |id: &u64| control.member_nodes().any(|(node, _)| node.0 == *id);
             let status = inspector.status(CONTROL).unwrap_or_default();
-            status.voters.iter().chain(&status.learners).all(is_living)
+            status.voters.iter().chain(&status.learners).all(is_member)
         })
     }
 

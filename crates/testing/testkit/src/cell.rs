@@ -117,7 +117,7 @@ impl CellFixture {
         change(&mut config);
         let (sender, newest) = watch::channel(Some(VersionedRoutingConfig {
             version: RoutingConfigVersion(1),
-            plan: Arc::new(config),
+            config: Arc::new(config),
         }));
         let faults = Arc::new(FakeFaults::default());
         let stop = CancellationToken::new().drop_guard();

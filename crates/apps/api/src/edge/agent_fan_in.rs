@@ -86,7 +86,7 @@ pub(super) fn join(edge: &Edge, (agent, home): (&str, CellId), own: OpenedStream
 /// logged in.
 #[derive(Default)]
 struct RemoteActionBuffer {
-    acts: Mutex<VecDeque<(CellId, StreamRequest)>>,
+    actions: Mutex<VecDeque<(CellId, StreamRequest)>>,
     /// Set when the client's request stream ends. The value is true if the server caused it.
     stopped: Mutex<Option<bool>>,
 }
@@ -94,13 +94,13 @@ struct RemoteActionBuffer {
 impl RemoteActionBuffer {
     /// Buffers an action. Returns false if the buffer is now full.
     fn put(&self, cell: CellId, action: StreamRequest) -> bool {
-        let mut acts = self.acts.lock().unwrap_or_else(PoisonError::into_inner);
-        acts.push_back((cell, action));
-        acts.len() < REMOTE_ACTIONS_MAX
+        let mut actions = self.actions.lock().unwrap_or_else(PoisonError::into_inner);
+        actions.push_back((cell, action));
+        actions.len() < REMOTE_ACTIONS_MAX
     }
 
     fn take(&self) -> VecDeque<(CellId, StreamRequest)> {
-        std::mem::take(&mut *self.acts.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.actions.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     fn stop(&self, our_fault: bool) {
@@ -554,9 +554,9 @@ impl AgentFanIn {
     /// Forwards the buffered actions, and any stop signal, to the remote cells. Returns true if
     /// there were any.
     fn forward_buffered(&mut self) -> bool {
-        let acts = self.remote_actions.take();
-        let any = !acts.is_empty();
-        for (cell, action) in acts {
+        let actions = self.remote_actions.take();
+        let any = !actions.is_empty();
+        for (cell, action) in actions {
             let remote = self.remotes.entry(cell);
             let remote =
                 remote.or_insert_with(|| RemoteCellStream::new(&self.connector, cell, true));

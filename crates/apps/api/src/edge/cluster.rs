@@ -48,9 +48,9 @@ fn errors_and_warnings(
 ) -> CheckRoutingConfigResponse {
     let mut checked = CheckRoutingConfigResponse::default();
     match parsed {
-        Ok(plan) => {
-            checked.warnings = config_diff::warnings(current, plan);
-            checked.warnings.extend(shifts::warnings(plan, now_ms));
+        Ok(config) => {
+            checked.warnings = config_diff::warnings(current, config);
+            checked.warnings.extend(shifts::warnings(config, now_ms));
         }
         Err(errors) => checked.errors.clone_from(errors),
     }
@@ -70,25 +70,25 @@ impl Edge {
         // If the control group is unreachable, fall back to the configuration that the local cell
         // has adopted.
         let (current_version, current) = match active {
-            Ok(plan) => (
-                plan.version,
-                codec::routing_toml::parse_unchecked(&plan.toml).ok(),
+            Ok(versioned) => (
+                versioned.version,
+                codec::routing_toml::parse_unchecked(&versioned.toml).ok(),
             ),
             Err(_) => match self.stats_source().routing_config() {
-                Some(plan) => (plan.version.0, Some((*plan.plan).clone())),
+                Some(versioned) => (versioned.version.0, Some((*versioned.config).clone())),
                 None => (0, None),
             },
         };
-        let misplaced = |plan: &RoutingConfig| self.locator().placement_errors(plan);
+        let misplaced = |versioned: &RoutingConfig| self.locator().placement_errors(versioned);
         let parsed = config_diff::parse_with_placement(&request.toml, misplaced);
         let mut checked = CheckRoutingConfigResponse {
             current_version,
             ..errors_and_warnings(&parsed, current.as_ref(), self.clock().now_ms())
         };
-        if let Ok(plan) = &parsed {
-            checked.changes = config_diff::summarize(current.as_ref(), plan);
+        if let Ok(versioned) = &parsed {
+            checked.changes = config_diff::summarize(current.as_ref(), versioned);
             (checked.differences, checked.differences_omitted) =
-                config_diff::list_differences(current.as_ref(), plan);
+                config_diff::list_differences(current.as_ref(), versioned);
         }
         Ok(checked)
     }

@@ -90,8 +90,8 @@ impl LeaderClient for FakeDeps {
                     && up.send(message).await.is_ok()
                 {}
             };
-            let lane = Executor::new("edge", tokio::runtime::Handle::current());
-            let pulling = lane.spawn("fake leader", pulling).abort_on_drop();
+            let executor = Executor::new("edge", tokio::runtime::Handle::current());
+            let pulling = executor.spawn("fake leader", pulling).abort_on_drop();
             Box::pin(futures::stream::poll_fn(move |context| {
                 // The leader stops reading when its stream is dropped.
                 let _ = &pulling;

@@ -42,10 +42,10 @@ pub fn cell_cursors(cells: &[CellId], token: &str) -> Result<CellCursors, Refusa
 /// Encodes per-cell cursors as a page token.
 #[must_use]
 pub fn token(cell_cursors: &CellCursors) -> String {
-    let parts = cell_cursors
+    let pages = cell_cursors
         .iter()
         .map(|(cell, cursor)| format!("{cell}:{cursor}"));
-    parts.collect::<Vec<_>>().join(",")
+    pages.collect::<Vec<_>>().join(",")
 }
 
 /// One page of rows from one cell.
@@ -63,13 +63,13 @@ pub(super) struct CellPage {
 /// with further pages runs out of rows, because its next row may come before the others.
 pub(super) fn merge(
     queried: &CellCursors,
-    parts: Vec<CellPage>,
+    pages: Vec<CellPage>,
     size: usize,
     order: impl Fn(&ConversationSummary, &ConversationSummary) -> Ordering,
 ) -> (Vec<ConversationSummary>, String) {
     let mut cell_cursors = queried.clone();
     let mut heads = Vec::new();
-    for part in parts {
+    for part in pages {
         let mut rows = part.rows.into_iter();
         heads.push((part.cell, rows.next(), rows, part.next));
     }
@@ -163,9 +163,9 @@ mod tests {
         let mut waited = Vec::new();
         let mut token = String::new();
         loop {
-            let places = cell_cursors(&CELLS, &token).expect("valid token");
-            let parts = places.iter().map(|(cell, from)| queried(*cell, from));
-            let (rows, next) = merge(&places, parts.collect(), 2, list_order);
+            let cursors = cell_cursors(&CELLS, &token).expect("valid token");
+            let pages = cursors.iter().map(|(cell, from)| queried(*cell, from));
+            let (rows, next) = merge(&cursors, pages.collect(), 2, list_order);
             assert!(rows.len() <= 2);
             waited.extend(rows.iter().map(|row| row.waited_ms));
             token = next;
@@ -178,20 +178,20 @@ mod tests {
 
     #[test]
     fn cell_that_missed_a_page_resumes_on_the_next() {
-        let mut places = cell_cursors(&CELLS, "").expect("empty token is valid");
-        let first = |places: &CellCursors, silent: Option<CellId>| {
-            let responding = places.iter().filter(|(cell, _)| Some(**cell) != silent);
-            let parts = responding.map(|(cell, from)| queried(*cell, from));
-            merge(places, parts.collect(), 2, list_order)
+        let mut cursors = cell_cursors(&CELLS, "").expect("empty token is valid");
+        let first = |cursors: &CellCursors, silent: Option<CellId>| {
+            let responding = cursors.iter().filter(|(cell, _)| Some(**cell) != silent);
+            let pages = responding.map(|(cell, from)| queried(*cell, from));
+            merge(cursors, pages.collect(), 2, list_order)
         };
         let mut waited = Vec::new();
         for silent in [None, Some(CELLS[0]), None, None, None] {
-            let (rows, next) = first(&places, silent);
+            let (rows, next) = first(&cursors, silent);
             waited.extend(rows.iter().map(|row| row.waited_ms));
             if next.is_empty() {
                 break;
             }
-            places = super::cell_cursors(&CELLS, &next).expect("valid token");
+            cursors = super::cell_cursors(&CELLS, &next).expect("valid token");
         }
         waited.sort_unstable();
         assert_eq!(waited, [10, 20, 40, 50, 60, 70, 80, 90]);

@@ -289,11 +289,11 @@ impl Edge {
         if request.at_wall_ms == 0 {
             request.at_wall_ms = self.clock().now_ms();
         }
-        let plan = self
+        let config = self
             .stats_source()
             .routing_config()
             .ok_or_else(no_routing_config)?;
-        Ok(shifts::shifts(&plan, &request))
+        Ok(shifts::shifts(&config, &request))
     }
 
     async fn get_agent(

@@ -114,11 +114,14 @@ async fn size_refusal_reports_the_real_size() {
 #[tokio::test]
 async fn routing_config_has_a_larger_size_limit() {
     let mut client = ClusterServiceClient::new(node().await);
-    let plan = CheckRoutingConfigRequest {
+    let check_request = CheckRoutingConfigRequest {
         toml: "x".repeat(limits::RECEIVE_CLUSTER_BYTES_MAX),
     };
     let expected = too_large(limits::RECEIVE_CLUSTER_BYTES_MAX);
-    assert_eq!(refused(client.check_routing_config(plan).await), expected);
+    assert_eq!(
+        refused(client.check_routing_config(check_request).await),
+        expected
+    );
 }
 
 /// Sends a request with an empty gRPC message and returns the HTTP status and headers.

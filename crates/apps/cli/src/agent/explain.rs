@@ -76,8 +76,8 @@ fn describe_idle_cause(cause: &IdleCause, agent: &str, unreachable_cells: &[Stri
         Kind::LoggedOut => format!("{agent} has been logged out for {since}."),
         Kind::Unreachable => format!("{agent}'s client has been unreachable for {since}."),
         Kind::NotReady if !cause.supervisor.is_empty() => {
-            let (staff, since) = (&cause.supervisor, format_ago(cause.duration_ms));
-            let set = format!("{staff} set {agent} to not ready {since}{for_reason}.");
+            let (supervisor, since) = (&cause.supervisor, format_ago(cause.duration_ms));
+            let set = format!("{supervisor} set {agent} to not ready {since}{for_reason}.");
             match cause.supervisor_reason.trim_end_matches('.') {
                 // Without `--reason`, the audit reason is the status reason. Print it only once.
                 why if why == cause.reason => set,
@@ -200,11 +200,11 @@ fn suggested_commands(explanation: &api::ExplainAgentResponse, agent: &str) -> V
 mod tests {
     use super::*;
 
-    fn cause(kind: idle_cause::Kind, staff: &str) -> IdleCause {
+    fn cause(kind: idle_cause::Kind, supervisor: &str) -> IdleCause {
         IdleCause {
             kind: kind.into(),
             reason: "training".into(),
-            supervisor: staff.into(),
+            supervisor: supervisor.into(),
             supervisor_reason: "new product".into(),
             duration_ms: 240_000,
         }
@@ -213,7 +213,7 @@ mod tests {
     #[test]
     fn describes_idle_causes() {
         use idle_cause::Kind;
-        let describe = |kind, staff| describe_idle_cause(&cause(kind, staff), "ana", &[]);
+        let describe = |kind, supervisor| describe_idle_cause(&cause(kind, supervisor), "ana", &[]);
         assert_eq!(
             describe(Kind::NotReady, "mia"),
             "mia set ana to not ready 4 min ago: training. Reason: new product."

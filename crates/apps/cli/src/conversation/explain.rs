@@ -130,14 +130,14 @@ fn describe_wait_cause(
     cell: Option<&str>,
 ) -> String {
     use wait_cause::Kind;
-    let (queue, agent, staff) = (&entry.queue, &cause.agent, &cause.supervisor);
+    let (queue, agent, supervisor) = (&entry.queue, &cause.agent, &cause.supervisor);
     match cause.kind() {
         Kind::Quarantined => format!(
             "It was quarantined after an internal error at log index {}; a supervisor must unquarantine it.",
             cause.log_index
         ),
         Kind::PausedBySupervisor => format!(
-            "{staff} paused queue {queue} {}: {}.",
+            "{supervisor} paused queue {queue} {}: {}.",
             format_ago(cause.duration_ms),
             cause.reason.trim_end_matches('.')
         ),
@@ -251,7 +251,7 @@ fn describe_verdict(verdict: &api::AgentEligibility, agent: &api::AgentSummary) 
     let label = ineligible_reason_label(verdict.ineligible_reason());
     let set_by = match agent.status_set_by.as_str() {
         "" => String::new(),
-        staff => format!(", set by {staff}"),
+        supervisor => format!(", set by {supervisor}"),
     };
     match verdict.ineligible_reason() {
         IneligibleReason::NotReady if !status.reason.is_empty() => {

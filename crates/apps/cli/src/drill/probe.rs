@@ -60,23 +60,23 @@ impl Probes {
     /// that will be isolated, so that the client is connected to it when the outage starts.
     pub async fn prepare(via_others: &Client, via_site: &Client, candidates: &[String]) -> Self {
         let chosen = sample_evenly(candidates, PROBED_MAX);
-        let said =
+        let reads =
             chosen.map(|id| async move { Some((id.clone(), read(via_site, id).await.ok()?)) });
         Self {
             via_others: via_others.clone(),
             via_site: via_site.clone(),
-            transcripts: join_all(said).await.into_iter().flatten().collect(),
+            transcripts: join_all(reads).await.into_iter().flatten().collect(),
         }
     }
 
     /// Starts polling each conversation through both the isolated site and the other sites. Polling
     /// continues until `end` is called.
-    pub fn start(self, lane: &Executor) -> RunningProbes {
+    pub fn start(self, executor: &Executor) -> RunningProbes {
         let stop = watch::Sender::new(false);
         let ask = |client: &Client| {
             let ids = self.transcripts.iter().map(|(id, _)| id.clone());
             let tasks =
-                ids.map(|id| lane.spawn("probe", probe(client.clone(), id, stop.subscribe())));
+                ids.map(|id| executor.spawn("probe", probe(client.clone(), id, stop.subscribe())));
             tasks.collect::<Vec<_>>()
         };
         let (via_others, via_site) = (ask(&self.via_others), ask(&self.via_site));
@@ -206,7 +206,7 @@ mod tests {
 
     #[test]
     fn display_name_change_is_not_data_loss() {
-        let said = |name: &str, text: &str| TranscriptItem {
+        let item = |name: &str, text: &str| TranscriptItem {
             sequence: 1,
             content: Some(Content::Message(api::Message {
                 text: text.to_owned(),
@@ -220,12 +220,12 @@ mod tests {
             ..TranscriptItem::default()
         };
         assert_eq!(
-            without_display_names(said("", "hello")),
-            without_display_names(said("Ann", "hello"))
+            without_display_names(item("", "hello")),
+            without_display_names(item("Ann", "hello"))
         );
         assert_ne!(
-            without_display_names(said("", "hello")),
-            without_display_names(said("", "hallo"))
+            without_display_names(item("", "hello")),
+            without_display_names(item("", "hallo"))
         );
     }
 

@@ -446,8 +446,12 @@ mod tests {
         for row in ["downtime", "added queue wait", "service level drop"] {
             let mut lines = text.lines().map(str::trim);
             let line = lines.find(|line| line.starts_with(row)).expect("a row");
-            let told: Vec<&str> = line.split_whitespace().rev().take(2).collect();
-            assert_eq!(told, ["-", "-"], "current and previous values: {line}");
+            let last_words: Vec<&str> = line.split_whitespace().rev().take(2).collect();
+            assert_eq!(
+                last_words,
+                ["-", "-"],
+                "current and previous values: {line}"
+            );
         }
     }
 

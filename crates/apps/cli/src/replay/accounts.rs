@@ -20,13 +20,13 @@ pub struct ChannelAccounts {
 impl ChannelAccounts {
     /// Reads the accounts from a routing configuration in TOML. Fails if there are none.
     pub fn from_routing_config(text: &str) -> anyhow::Result<Self> {
-        let plan: toml::Table = text
+        let config: toml::Table = text
             .parse()
             .context("the routing configuration is not valid TOML")?;
         let mut accounts = Vec::new();
-        for (name, account) in table(&plan, "channel_account") {
+        for (name, account) in table(&config, "channel_account") {
             let queue = account.get("queue").and_then(toml::Value::as_str);
-            accounts.push((name.clone(), languages(&plan, queue.unwrap_or_default())));
+            accounts.push((name.clone(), languages(&config, queue.unwrap_or_default())));
         }
         if accounts.is_empty() {
             bail!("the routing configuration has no channel accounts; add one to replay dialogues");
@@ -47,17 +47,17 @@ impl ChannelAccounts {
 
 /// Returns the subtables of the top-level table `name`.
 fn table<'a>(
-    plan: &'a toml::Table,
+    config: &'a toml::Table,
     name: &str,
 ) -> impl Iterator<Item = (&'a String, &'a toml::Table)> {
-    let entries = plan.get(name).and_then(toml::Value::as_table);
+    let entries = config.get(name).and_then(toml::Value::as_table);
     let entries = entries.into_iter().flatten();
     entries.filter_map(|(name, value)| value.as_table().map(|value| (name, value)))
 }
 
 /// Returns the languages that `queue` requires.
-fn languages(plan: &toml::Table, queue: &str) -> BTreeSet<String> {
-    let found = table(plan, "queue").find(|(name, _)| *name == queue);
+fn languages(config: &toml::Table, queue: &str) -> BTreeSet<String> {
+    let found = table(config, "queue").find(|(name, _)| *name == queue);
     let required = found.and_then(|(_, queue)| queue.get("languages")?.as_table());
     required
         .into_iter()

@@ -28,10 +28,10 @@ struct AgentRequirements {
 impl QueueRequirements {
     /// Reads the requirements from a routing configuration in TOML.
     pub fn from_routing_config(text: &str) -> anyhow::Result<Self> {
-        let plan: toml::Table = text
+        let config: toml::Table = text
             .parse()
             .context("the routing configuration is not valid TOML")?;
-        let queues = plan.get("queue").and_then(toml::Value::as_table);
+        let queues = config.get("queue").and_then(toml::Value::as_table);
         let queues = queues.into_iter().flatten().map(|(name, queue)| {
             let requirements = AgentRequirements {
                 skills: levels(queue.get("skills")),
@@ -56,8 +56,8 @@ impl QueueRequirements {
         }
         all.sort_by(|one, other| one.agent.cmp(&other.agent));
         let mut served: BTreeMap<&str, u64> = BTreeMap::new();
-        let mut crew: Vec<api::AgentSummary> = Vec::new();
-        while crew.len() < wanted && !all.is_empty() {
+        let mut agents: Vec<api::AgentSummary> = Vec::new();
+        while agents.len() < wanted && !all.is_empty() {
             let score = |agent: &api::AgentSummary| -> u64 {
                 let agent_count = |queue: &str| served.get(queue).copied().unwrap_or(0);
                 let queues = self.served_by(agent);
@@ -70,15 +70,15 @@ impl QueueRequirements {
             for queue in self.served_by(&agent) {
                 *served.entry(queue).or_default() += 1;
             }
-            crew.push(agent);
+            agents.push(agent);
         }
-        crew
+        agents
     }
 
     /// Returns the queues that none of the selected agents can serve.
-    pub fn unserved(&self, crew: &[api::AgentSummary]) -> Vec<&str> {
+    pub fn unserved(&self, agents: &[api::AgentSummary]) -> Vec<&str> {
         let served = |requirements: &AgentRequirements| {
-            crew.iter().any(|agent| requirements.are_met_by(agent))
+            agents.iter().any(|agent| requirements.are_met_by(agent))
         };
         let unserved = self
             .0
@@ -153,24 +153,24 @@ mod tests {
         ]
     }
 
-    fn names(crew: &[api::AgentSummary]) -> Vec<&str> {
-        crew.iter().map(|agent| agent.agent.as_str()).collect()
+    fn names(agents: &[api::AgentSummary]) -> Vec<&str> {
+        agents.iter().map(|agent| agent.agent.as_str()).collect()
     }
 
     #[test]
     fn selects_agents_that_cover_all_queues() {
         let queues = QueueRequirements::from_routing_config(ROUTING_CONFIG).unwrap();
-        let crew = queues.select_agents(all(), Some(2));
-        assert_eq!(names(&crew), ["ann", "dai"]);
-        assert_eq!(queues.unserved(&crew), Vec::<&str>::new());
+        let agents = queues.select_agents(all(), Some(2));
+        assert_eq!(names(&agents), ["ann", "dai"]);
+        assert_eq!(queues.unserved(&agents), Vec::<&str>::new());
     }
 
     #[test]
     fn reports_unserved_queue() {
         let queues = QueueRequirements::from_routing_config(ROUTING_CONFIG).unwrap();
-        let crew = queues.select_agents(all(), Some(1));
-        assert_eq!(names(&crew), ["ann"]);
-        assert_eq!(queues.unserved(&crew), ["b"]);
+        let agents = queues.select_agents(all(), Some(1));
+        assert_eq!(names(&agents), ["ann"]);
+        assert_eq!(queues.unserved(&agents), ["b"]);
     }
 
     #[test]

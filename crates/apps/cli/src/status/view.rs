@@ -286,7 +286,7 @@ fn raft_section(status: &api::GetStatusResponse, terminal: Terminal) -> String {
     for abandoned in &status.abandoned_cells {
         let by = match abandoned.abandoned_by.as_str() {
             "" => String::new(),
-            staff => format!(" by {staff}"),
+            supervisor => format!(" by {supervisor}"),
         };
         let when = date::format_timestamp(abandoned.wall_ms);
         text.push_str(&format!(

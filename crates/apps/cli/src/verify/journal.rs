@@ -51,8 +51,8 @@ pub fn as_json(report: &JournalReport) -> serde_json::Value {
 pub fn rows(report: &JournalReport, now_ms: u64, terminal: Terminal) -> String {
     let heading = terminal.heading("JOURNAL");
     if let Some(reason) = &report.unreadable {
-        let said = terminal.bad(&format!("x the journal cannot be read: {reason}"));
-        return format!("\n{heading}\n  {said}\n");
+        let message = terminal.bad(&format!("x the journal cannot be read: {reason}"));
+        return format!("\n{heading}\n  {message}\n");
     }
     if report.segments == 0 {
         return format!("\n{heading}\n  the journal is empty\n");

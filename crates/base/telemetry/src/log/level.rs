@@ -173,8 +173,9 @@ pub fn parse_filter(text: &str) -> Result<EnvFilter, LogError> {
         level: text.chars().take(FILTER_BYTES_MAX).collect(),
         reason,
     };
-    let parts = log_filter::directives(text).map_err(invalid)?;
-    let filter = EnvFilter::try_new(parts.join(",")).map_err(|error| invalid(error.to_string()))?;
+    let directives = log_filter::directives(text).map_err(invalid)?;
+    let filter =
+        EnvFilter::try_new(directives.join(",")).map_err(|error| invalid(error.to_string()))?;
     let quiet = QUIET_OPENRAFT
         .parse()
         .ok()
@@ -184,23 +185,23 @@ pub fn parse_filter(text: &str) -> Result<EnvFilter, LogError> {
     let added = quiet
         .into_iter()
         .chain(context_directive)
-        .chain(transport_directives(&parts));
+        .chain(transport_directives(&directives));
     Ok(added.fold(filter, EnvFilter::add_directive))
 }
 
 /// Returns directives that cap the transport crates at `info` when the default level is `debug` or
 /// `trace`. Crates that the filter names explicitly are not capped.
-fn transport_directives(parts: &[&str]) -> impl Iterator<Item = Directive> {
+fn transport_directives(directives: &[&str]) -> impl Iterator<Item = Directive> {
     let is_verbose = |part: &&str| {
         ["debug", "trace"]
             .iter()
             .any(|deep| deep.eq_ignore_ascii_case(part))
     };
     let is_named = |name: &str| {
-        let mut modules = parts.iter().filter_map(|part| part.split_once('='));
+        let mut modules = directives.iter().filter_map(|part| part.split_once('='));
         modules.any(|(module, _)| module == name)
     };
-    let shown = parts.iter().any(is_verbose);
+    let shown = directives.iter().any(is_verbose);
     let quiet = TRANSPORT_CRATES
         .into_iter()
         .filter(move |name| shown && !is_named(name));

@@ -155,8 +155,8 @@ fn check_welcome(
         Some(Body::Welcome(welcome))
             if welcome.node_id == peer && welcome.cluster_id == transport.identity.cluster_id =>
         {
-            let theirs = welcome.attestation.unwrap_or_default();
-            let admitted = transport.guard.admit(peer, &theirs);
+            let remote = welcome.attestation.unwrap_or_default();
+            let admitted = transport.guard.admit(peer, &remote);
             admitted.map_err(|reason| ConnectError::NotAdmitted {
                 node: peer,
                 address: address.to_owned(),

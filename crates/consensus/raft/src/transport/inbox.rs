@@ -225,9 +225,9 @@ impl InboundStream {
             return refusal(pb::RefusedReason::WrongNode, detail);
         }
         if hello.profile != identity.profile.name() {
-            let ours = identity.profile.name();
+            let local = identity.profile.name();
             let detail = format!(
-                "this cluster uses timing profile {ours}, not {}",
+                "this cluster uses timing profile {local}, not {}",
                 hello.profile
             );
             return refusal(pb::RefusedReason::ProfileMismatch, detail);
@@ -244,8 +244,8 @@ impl InboundStream {
         }
         // A sender that is not admitted learns the reason from the attestation in the response.
         let guard = &self.transport.guard;
-        let theirs = hello.attestation.unwrap_or_default();
-        self.admitted = guard.admit(self.from, &theirs).ok();
+        let remote = hello.attestation.unwrap_or_default();
+        self.admitted = guard.admit(self.from, &remote).ok();
         PeerResponse::Welcome(pb::Welcome {
             attestation: Some(guard.attest(self.from)),
             cluster_id: identity.cluster_id.clone(),

@@ -280,14 +280,14 @@ async fn node_newer_than_member_list_may_only_call_the_control_group() {
     let mut control = control.new_client(2, &member(2)).await;
     let mut cell = PeerClientFactory::new(pair.local.transport.clone(), 7);
     let mut cell = cell.new_client(2, &member(2)).await;
-    let heard = control.append_entries(append(), option.clone()).await;
-    assert!(heard.is_ok(), "{heard:?}");
+    let response = control.append_entries(append(), option.clone()).await;
+    assert!(response.is_ok(), "{response:?}");
     let refused = cell.append_entries(append(), option.clone()).await;
     let refused = refused.unwrap_err().to_string();
     assert!(refused.contains("UNKNOWN_SENDER"), "{refused}");
     directory.set_members(members(&[1, 2], 2));
-    let heard = cell.append_entries(append(), option).await;
-    assert!(heard.is_ok(), "{heard:?}");
+    let response = cell.append_entries(append(), option).await;
+    assert!(response.is_ok(), "{response:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -267,7 +267,7 @@ mod tests {
             let mut block = Vec::new();
             encode(&mut block, &records);
             let read = decode(7, block.into()).unwrap();
-            let read: Vec<ArchiveRecord> = read.into_iter().map(|kept| kept.record).collect();
+            let read: Vec<ArchiveRecord> = read.into_iter().map(|stored| stored.record).collect();
             assert_eq!(read, records);
         }
     }

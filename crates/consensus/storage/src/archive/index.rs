@@ -46,10 +46,10 @@ impl IndexHandle {
             index: Arc::default(),
             generation,
         };
-        let (opener, dir, place) = (opener.clone(), dir.to_owned(), opened.index.clone());
+        let (opener, dir, slot) = (opener.clone(), dir.to_owned(), opened.index.clone());
         opened
             .guarded(CALL_TIMEOUT, move || {
-                *place.lock() = Some(opener.open(&dir)?);
+                *slot.lock() = Some(opener.open(&dir)?);
                 Ok(())
             })
             .await?;
@@ -68,8 +68,8 @@ impl IndexHandle {
             index: Arc::default(),
             generation,
         };
-        let (moving, place) = (opener.clone(), dir.to_owned());
-        let moved = mover.guarded(CALL_TIMEOUT, move || moving.set_aside(&place));
+        let (moving, index_dir) = (opener.clone(), dir.to_owned());
+        let moved = mover.guarded(CALL_TIMEOUT, move || moving.set_aside(&index_dir));
         moved.await?;
         Self::open(opener, dir, generation).await
     }

@@ -111,8 +111,8 @@ async fn eviction_removes_whole_ranges_and_keeps_the_newest() {
         "the other ranges should be intact: {rest:?}"
     );
     for n in 19..=30 {
-        let kept = archive.get(CELL, record(n).conversation).await.unwrap();
-        assert_eq!(kept, Some(record(n)));
+        let stored = archive.get(CELL, record(n).conversation).await.unwrap();
+        assert_eq!(stored, Some(record(n)));
     }
     assert_eq!(archive.get(CELL, record(1).conversation).await, Ok(None));
     assert_eq!(archive.bytes_over_limit(&[policy]), 0);
@@ -216,8 +216,8 @@ async fn replicated_files_are_deleted_while_older_files_remain() {
     };
     assert!(archive.prune(vec![policy]).await.unwrap().files > 0);
     for n in 1..=12 {
-        let kept = archive.get(CELL, record(n).conversation).await.unwrap();
-        assert_eq!(kept, Some(record(n)));
+        let stored = archive.get(CELL, record(n).conversation).await.unwrap();
+        assert_eq!(stored, Some(record(n)));
     }
     assert_eq!(archive.get(CELL, record(30).conversation).await, Ok(None));
     assert!(archive.max_sealed(CELL).unwrap() < newest);

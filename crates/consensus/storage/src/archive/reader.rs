@@ -50,7 +50,7 @@ impl RecordReader {
             match self.read_copy(hit).await? {
                 ReadOutcome::Absent => {}
                 ReadOutcome::Damaged(damage) => outcome = ReadOutcome::Damaged(damage),
-                kept => return Ok(kept),
+                stored => return Ok(stored),
             }
         }
         Ok(outcome)
@@ -78,8 +78,8 @@ impl RecordReader {
         }
         let block = self.block.as_ref().map_or(&[][..], |(_, _, block)| block);
         match block.get(usize::from(hit.location.number)) {
-            Some(kept) if kept.record.conversation == hit.conversation => {
-                Ok(ReadOutcome::Intact(kept.clone()))
+            Some(stored) if stored.record.conversation == hit.conversation => {
+                Ok(ReadOutcome::Intact(stored.clone()))
             }
             _ => {
                 self.report_wrong_index_entry(hit);

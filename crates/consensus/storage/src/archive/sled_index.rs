@@ -82,15 +82,15 @@ fn set_aside(dir: &Path) -> io::Result<()> {
         before.extend(number);
     }
     before.sort_unstable();
-    let place = |number: u64| dir.join(format!("{DIR}.damaged-{number}"));
+    let damaged_path = |number: u64| dir.join(format!("{DIR}.damaged-{number}"));
     let next = before.last().map_or(1, |last| last + 1);
-    match fs::rename(dir.join(DIR), place(next)) {
+    match fs::rename(dir.join(DIR), damaged_path(next)) {
         Ok(()) => before.push(next),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(error),
     }
     for &number in before.iter().rev().skip(SET_ASIDE_MAX) {
-        fs::remove_dir_all(place(number))?;
+        fs::remove_dir_all(damaged_path(number))?;
     }
     Ok(())
 }

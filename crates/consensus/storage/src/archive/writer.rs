@@ -204,7 +204,7 @@ impl SegmentWriter {
                 continue;
             }
             match reader.read_any_copy(&hits).await? {
-                ReadOutcome::Intact(kept) if kept.blob_hash == record.blob_hash() => continue,
+                ReadOutcome::Intact(stored) if stored.blob_hash == record.blob_hash() => continue,
                 ReadOutcome::Intact(_) => return Err(conflict),
                 ReadOutcome::Damaged(_) => {
                     let at = (record.seal_position(), record.seal_position());
@@ -335,22 +335,23 @@ impl SegmentWriter {
         active.file.commit(commit).await?;
         let read = active.file.read_at(offset, bytes.len()).await?;
         let compare = move || compare(encoder, offset, read, &records);
-        let Some(kept) = self.core.compute.run(compare).await else {
+        let Some(stored) = self.core.compute.run(compare).await else {
             let what = "the data read back differs from the data written";
             let damage = self.core.report_damage(id, offset, what);
             return Err(io::Error::other(damage.to_string()).into());
         };
         active.offset += (bytes.len() + MARKER_BYTES) as u64;
         active.batch += 1;
-        active.records += kept.len() as u32;
+        active.records += stored.len() as u32;
         active.last_used = self.appends;
         let mut state = self.core.state.lock();
         if let Some(file) = state.files.get_mut(&id) {
             file.bytes = active.offset;
             if let EntryLocation::InMemory(entries) = &mut file.entry_location {
                 let entries = Arc::make_mut(entries);
-                kept.iter()
-                    .for_each(|(kept, location)| entries.insert(kept, *location));
+                stored
+                    .iter()
+                    .for_each(|(stored, location)| entries.insert(stored, *location));
             }
         }
         Ok(())
@@ -598,15 +599,15 @@ fn compare(
     };
     let mut found = Vec::with_capacity(records.len());
     let scanned = window.scan(|offset, block| {
-        for (number, kept) in block.into_iter().enumerate() {
+        for (number, stored) in block.into_iter().enumerate() {
             let location = RecordLocation {
                 offset: offset as u32,
                 number: number as u8,
             };
-            found.push((kept, location));
+            found.push((stored, location));
         }
     });
     let intact = scanned.invalid_since.is_none() && scanned.damages.is_empty();
-    let same = found.iter().map(|(kept, _)| &kept.record).eq(records);
+    let same = found.iter().map(|(stored, _)| &stored.record).eq(records);
     (intact && same).then_some(found)
 }

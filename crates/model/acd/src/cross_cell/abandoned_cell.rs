@@ -21,14 +21,14 @@ impl State {
     /// Each command is returned until it has been applied, and applying it may make further
     /// commands necessary.
     pub fn commands_for_abandoned_cell(&self, abandoned: CellId) -> Vec<Command> {
-        let ours = self.meta.cell;
+        let local_cell = self.meta.cell;
         let requests = self
             .cross_cell
             .remote_requests
             .get(&abandoned)
             .map(|peer| &peer.live);
         let ended = requests.into_iter().flatten().filter_map(|(n, request)| {
-            let (cell, agent_cell, n) = (ours, abandoned, *n);
+            let (cell, agent_cell, n) = (local_cell, abandoned, *n);
             let offer = OfferId {
                 cell,
                 agent_cell,
@@ -39,7 +39,7 @@ impl State {
         let slots = self.cross_cell.reservations.get(&abandoned).into_iter();
         let held = slots.flat_map(|peer| peer.live.keys().chain(peer.queued.keys()));
         let freed = held.map(|n| {
-            let (cell, agent_cell, n) = (abandoned, ours, *n);
+            let (cell, agent_cell, n) = (abandoned, local_cell, *n);
             let offer = OfferId {
                 cell,
                 agent_cell,

@@ -103,7 +103,7 @@ impl State {
     /// Returns the commands that end work that `other` has no record of. Conversations whose remote
     /// agent has no reservation are requeued, and reservations without a request are released.
     pub fn commands_for_unknown_work(&self, other: CellId, unknown: &UnknownWork) -> Vec<Command> {
-        let ours = self.meta.cell;
+        let local_cell = self.meta.cell;
         let SharedWork {
             remote_requests,
             reservations,
@@ -112,7 +112,7 @@ impl State {
             .into_iter()
             .filter_map(|(agent_session, mut held)| {
                 held.retain(|n| unknown.remote_requests.contains(n));
-                let offers = request_ids((ours, other), &held);
+                let offers = request_ids((local_cell, other), &held);
                 // An agent who lost no reservation also keeps their conversations on hold.
                 (!offers.is_empty()).then(|| {
                     self.agent_gone_command(&agent_session.agent, agent_session.session, offers)
@@ -122,10 +122,12 @@ impl State {
             .into_iter()
             .filter(|n| unknown.reservations.contains(n));
         let freed: Vec<u64> = freed.collect();
-        let freed = request_ids((other, ours), &freed).into_iter().map(|offer| {
-            let outcome = ReservationOutcome::Released;
-            Command::ReleaseReservation(ReleaseReservation { offer, outcome })
-        });
+        let freed = request_ids((other, local_cell), &freed)
+            .into_iter()
+            .map(|offer| {
+                let outcome = ReservationOutcome::Released;
+                Command::ReleaseReservation(ReleaseReservation { offer, outcome })
+            });
         lost.chain(freed).collect()
     }
 
@@ -137,8 +139,8 @@ impl State {
 
     /// Returns the agents of `other` whose presence this cell must poll.
     fn polled_agents_of(&self, other: CellId) -> Vec<RemoteAgentSession> {
-        let mut kept = self.agents_to_poll();
-        let peer = kept.find(|(cell, _)| *cell == other);
+        let mut polled = self.agents_to_poll();
+        let peer = polled.find(|(cell, _)| *cell == other);
         peer.map(|(_, agent_session)| agent_session)
             .unwrap_or_default()
     }

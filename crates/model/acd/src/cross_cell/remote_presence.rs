@@ -163,7 +163,7 @@ impl State {
         let mut queues = self
             .routing_configs
             .values()
-            .flat_map(|plan| plan.queues.values());
+            .flat_map(|config| config.queues.values());
         queues.any(|queue| queue.on_agent_lost == OnAgentLost::Notify)
     }
 

@@ -130,7 +130,7 @@ fn begin_session(batch: &mut EventBatch<'_>, log_in: &LogIn, session: Session) {
     let ramps = batch
         .state
         .routing_config()
-        .is_some_and(|plan| plan.policy.login_ramp_up_ms > 0);
+        .is_some_and(|config| config.policy.login_ramp_up_ms > 0);
     if let Some(agent) = batch.agent_mut(&log_in.agent) {
         agent.session = Some(session);
         agent.session_since = now;
@@ -241,7 +241,7 @@ pub(super) fn sign_out(
 
 fn principal_of(set: &SetStatus) -> Principal {
     match &set.supervisor {
-        Some(staff) => Principal::Supervisor(staff.clone()),
+        Some(supervisor) => Principal::Supervisor(supervisor.clone()),
         None => Principal::Agent(set.agent.clone()),
     }
 }
@@ -285,7 +285,7 @@ fn supervisor_override(
     batch: &EventBatch<'_>,
     set: &SetStatus,
 ) -> Result<Option<Box<StatusOverride>>, Refusal> {
-    let (Some(staff), Some(agent)) = (&set.supervisor, batch.pending_agent(&set.agent)) else {
+    let (Some(supervisor), Some(agent)) = (&set.supervisor, batch.pending_agent(&set.agent)) else {
         return Ok(None);
     };
     check_length(
@@ -311,7 +311,7 @@ fn supervisor_override(
         });
     }
     Ok(Some(Box::new(StatusOverride {
-        supervisor: staff.clone(),
+        supervisor: supervisor.clone(),
         reason: set.reason.as_str().into(),
         chosen: chosen.clone(),
         next_status: next.cloned(),
@@ -441,9 +441,9 @@ fn validate_assignment(
     )?;
     check_length("team", action.assignment.team.len(), REASON_BYTES_MAX)?;
     check_length("skills", group.skills.len(), ASSIGNMENT_SKILLS_MAX)?;
-    let plan = batch.state.routing_config();
-    let planned = plan.and_then(|plan| Some((plan, plan.agents.get(name)?)));
-    let Some((plan, planned)) = planned else {
+    let config = batch.state.routing_config();
+    let planned = config.and_then(|config| Some((config, config.agents.get(name)?)));
+    let Some((config, planned)) = planned else {
         return Err(Refusal::AgentNotFound {
             agent: name.clone(),
         });
@@ -458,11 +458,11 @@ fn validate_assignment(
         });
     }
     for skill in action.assignment.skills.keys() {
-        let known = plan.skills.keys().map(SkillId::as_str);
+        let known = config.skills.keys().map(SkillId::as_str);
         check_name_exists(("skill", skill.as_str()), known)?;
     }
     if !action.assignment.team.is_empty() {
-        let teams = plan.agents.values().map(|agent| agent.team.as_str());
+        let teams = config.agents.values().map(|agent| agent.team.as_str());
         check_name_exists(
             ("team", action.assignment.team.as_str()),
             teams.filter(|team| !team.is_empty()),
@@ -496,8 +496,8 @@ pub(super) fn reassign_agent(
     let assignment = merged_assignment(batch, action);
     validate_assignment(batch, action, &assignment)?;
     let config_version = batch.state.meta.config_version;
-    let plan = batch.state.routing_config();
-    if let Some(configured) = plan.and_then(|plan| plan.agents.get(name)) {
+    let config = batch.state.routing_config();
+    if let Some(configured) = config.and_then(|config| config.agents.get(name)) {
         withdraw_unskilled(batch, name, &assignment.apply_to(configured));
     }
     if let Some(agent) = batch.agent_mut(name) {

@@ -41,11 +41,11 @@ pub(super) fn validate(open: &Open) -> Result<(), Refusal> {
 /// every `Open`.
 pub(super) fn record_unknown(batch: &mut EventBatch<'_>, conversation: &Conversation, open: &Open) {
     let state = batch.state;
-    let Some(plan) = state.routing_config() else {
+    let Some(config) = state.routing_config() else {
         return;
     };
     let unknown = open.attributes.iter();
-    let unknown = unknown.filter(|provided| plan.check_attribute(provided).is_err());
+    let unknown = unknown.filter(|provided| config.check_attribute(provided).is_err());
     let unknown: Vec<String> = unknown
         .map(|provided| format!("{} = {}", provided.name, provided.value))
         .collect();
@@ -75,12 +75,12 @@ pub(super) fn record_unknown(batch: &mut EventBatch<'_>, conversation: &Conversa
 
 /// Returns the attributes to store on a conversation: those that the routing configuration
 /// declares. Names share the configuration's allocation.
-pub(super) fn declared_only(plan: &RoutingConfig, open: &Open) -> Box<[CustomerAttribute]> {
+pub(super) fn declared_only(config: &RoutingConfig, open: &Open) -> Box<[CustomerAttribute]> {
     let provided = open.attributes.iter();
-    let provided = provided.filter(|provided| plan.check_attribute(provided).is_ok());
+    let provided = provided.filter(|provided| config.check_attribute(provided).is_ok());
     provided
         .map(|provided| {
-            let known = plan.attributes.get_key_value(&provided.name);
+            let known = config.attributes.get_key_value(&provided.name);
             CustomerAttribute {
                 name: known.map_or(&provided.name, |(name, _)| name).clone(),
                 value: provided.value.clone(),
@@ -92,11 +92,11 @@ pub(super) fn declared_only(plan: &RoutingConfig, open: &Open) -> Box<[CustomerA
 /// Merges stored attributes with those of a later `Open` command. For each name, the newer values
 /// replace the older ones.
 pub(super) fn merge(
-    plan: &RoutingConfig,
+    config: &RoutingConfig,
     known: &[CustomerAttribute],
     open: &Open,
 ) -> Box<[CustomerAttribute]> {
-    let provided = declared_only(plan, open);
+    let provided = declared_only(config, open);
     let still = known.iter();
     let still = still.filter(|known| provided.iter().all(|provided| provided.name != known.name));
     let room = ATTRIBUTES_MAX.saturating_sub(provided.len());
@@ -106,7 +106,7 @@ pub(super) fn merge(
 /// Returns true if every attribute that the intake rule requires has one of the accepted values,
 /// and the rule's condition is true.
 pub(super) fn match_rule(
-    plan: &RoutingConfig,
+    config: &RoutingConfig,
     (account, open): (&ChannelAccountConfig, &Open),
     rule: &IntakeCriteria,
 ) -> bool {
@@ -116,7 +116,7 @@ pub(super) fn match_rule(
             "region" => one_of(account.site.as_str()),
             "site" => one_of(open.site.as_str()),
             name => open.attributes.iter().any(|provided| {
-                let declared = plan.attributes.get(&provided.name);
+                let declared = config.attributes.get(&provided.name);
                 let fits = |declared: &AttributeConfig| {
                     let mut values = values.iter();
                     values.any(|value| declared.matches(&provided.value, value))
@@ -126,7 +126,7 @@ pub(super) fn match_rule(
         }
     };
     let contact = IntakeContact {
-        plan,
+        config,
         account,
         open,
     };
@@ -136,7 +136,7 @@ pub(super) fn match_rule(
 
 /// A new conversation, as input for evaluating intake conditions.
 struct IntakeContact<'a> {
-    plan: &'a RoutingConfig,
+    config: &'a RoutingConfig,
     account: &'a ChannelAccountConfig,
     open: &'a Open,
 }
@@ -147,7 +147,7 @@ impl IntakeContact<'_> {
     fn declared_values(&self, name: &AttributeId) -> impl Iterator<Item = &str> {
         let provided = self.open.attributes.iter();
         let provided = provided.filter(move |provided| provided.name == *name);
-        let known = provided.filter(move |provided| self.plan.check_attribute(provided).is_ok());
+        let known = provided.filter(move |provided| self.config.check_attribute(provided).is_ok());
         known.map(|provided| &*provided.value)
     }
 }
@@ -167,7 +167,7 @@ impl Subject<ContactAttribute> for IntakeContact<'_> {
         match attribute {
             ContactAttribute::Language => {
                 let tag = self.open.language.as_ref().map_or("", LanguageId::as_str);
-                let known = self.plan.languages.keys().map(LanguageId::as_str);
+                let known = self.config.languages.keys().map(LanguageId::as_str);
                 let known = known.filter(|known| matches_language(tag, known));
                 known.max_by_key(|known| known.len()).unwrap_or("")
             }

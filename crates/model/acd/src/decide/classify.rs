@@ -33,14 +33,14 @@ pub(super) fn update_customer_details(
     open: &Open,
 ) -> Option<Arc<Conversation>> {
     let state = batch.state;
-    let plan = state.routing_config()?;
+    let config = state.routing_config()?;
     attributes::record_unknown(batch, conversation, open);
     let display_name = match open.display_name.as_str() {
         "" => conversation.display_name.clone(),
         provided => provided.into(),
     };
     let language = open.language.as_ref().map(|tag| {
-        let planned = plan.languages.get_key_value(tag);
+        let planned = config.languages.get_key_value(tag);
         planned.map_or(tag, |(planned, _)| planned).clone()
     });
     let language = language.or_else(|| conversation.language.clone());
@@ -52,7 +52,7 @@ pub(super) fn update_customer_details(
             .map(|provided| provided.as_str().into())
             .collect(),
     };
-    let attributes = attributes::merge(plan, &conversation.attributes, open);
+    let attributes = attributes::merge(config, &conversation.attributes, open);
     // Clients usually send the same details with every `Open`.
     if display_name == conversation.display_name
         && language == conversation.language
@@ -88,15 +88,15 @@ pub(super) fn classify(
 ) -> Result<CommandResult, Refusal> {
     let state = batch.state;
     let conversation = find(state, classify.conversation)?;
-    let plan = state.routing_config();
-    let account = plan.and_then(|plan| plan.channel_accounts.get(&conversation.account));
+    let config = state.routing_config();
+    let account = config.and_then(|config| config.channel_accounts.get(&conversation.account));
     // An agent may have accepted the conversation in the meantime.
-    let (Some(plan), Some(account), Some(_)) =
-        (plan, account, conversation.unclassified_first_message())
+    let (Some(config), Some(account), Some(_)) =
+        (config, account, conversation.unclassified_first_message())
     else {
         return Ok(CommandResult::Nothing);
     };
-    let route = choose_route((state.meta.config_version, plan), account, &classify.open);
+    let route = choose_route((state.meta.config_version, config), account, &classify.open);
     let mut classified = Conversation::clone(conversation);
     classified.unclassified = false;
     if *route.queue == conversation.queue {
@@ -113,7 +113,7 @@ pub(super) fn classify(
         batch.push(Event::DetailsUpdated { conversation });
         return Ok(CommandResult::Nothing);
     }
-    let open = check_queue(state, plan, route.queue).and_then(|rules| {
+    let open = check_queue(state, config, route.queue).and_then(|rules| {
         check_hours(&classify.open, route.queue, rules)?;
         Ok(rules)
     });
@@ -184,10 +184,10 @@ impl State {
     /// Returns true if classifying the conversation with `open` would change its queue or priority,
     /// or increase its head start in the queue (boost).
     pub fn would_reroute(&self, found: &Conversation, open: &Open) -> bool {
-        let plan = self.routing_config();
-        let account = plan.and_then(|plan| plan.channel_accounts.get(&found.account));
-        plan.zip(account).is_some_and(|(plan, account)| {
-            let route = choose_route((self.meta.config_version, plan), account, open);
+        let config = self.routing_config();
+        let account = config.and_then(|config| config.channel_accounts.get(&found.account));
+        config.zip(account).is_some_and(|(config, account)| {
+            let route = choose_route((self.meta.config_version, config), account, open);
             *route.queue != found.queue
                 || route.priority != found.requested_priority
                 || route.requested_boost_ms > found.requested_boost_ms

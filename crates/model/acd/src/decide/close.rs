@@ -90,11 +90,11 @@ fn abandon_with_reason(
     abandoned_at: CellTime,
     reason: Option<&str>,
 ) {
-    let plan = batch
+    let config = batch
         .state
         .routing_config_at(conversation.pinned)
-        .and_then(|plan| plan.channels.get(&conversation.channel));
-    let channel = plan.unwrap_or_else(|| batch.state.channel(&conversation.channel));
+        .and_then(|config| config.channels.get(&conversation.channel));
+    let channel = config.unwrap_or_else(|| batch.state.channel(&conversation.channel));
     let wait_ms = abandoned_at.since_ms(conversation.entered_at);
     let short = abandoned_at.since_ms(conversation.first_queued_at) < channel.short_abandon_ms;
     let threshold_ms = batch

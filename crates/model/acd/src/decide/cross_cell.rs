@@ -382,8 +382,8 @@ pub(super) fn reserve(
 
 /// Refuses a request unless it comes from another cell and targets this cell's agents.
 fn check_targets_this_cell(state: &State, offer: OfferId) -> Result<(), Refusal> {
-    let ours = state.meta.cell;
-    if offer.agent_cell == ours && offer.cell != ours {
+    let local_cell = state.meta.cell;
+    if offer.agent_cell == local_cell && offer.cell != local_cell {
         Ok(())
     } else {
         Err(Refusal::OfferNotFound { offer })
@@ -414,11 +414,11 @@ fn eviction_candidate<'s>(
 /// If the requesting cell is at its limit, the request can only replace one of lower priority.
 fn queue_position(state: &State, asked: &Reserve) -> Option<QueuedRemoteRequest> {
     let (offer, needs) = (asked.offer, &asked.criteria);
-    let place = needs
+    let position = needs
         .queue_priority
         .filter(|_| matches!(needs.selector, AgentSelector::Any | AgentSelector::Named(_)))?;
     let last = eviction_candidate(state, asked);
-    let is_full = last.is_some_and(|(_, last)| last.key.priority <= place.priority);
+    let is_full = last.is_some_and(|(_, last)| last.key.priority <= position.priority);
     if is_full || !state.may_become_available(needs) {
         return None;
     }
@@ -426,9 +426,9 @@ fn queue_position(state: &State, asked: &Reserve) -> Option<QueuedRemoteRequest>
     let of_cell = state.cross_cell.reservations.get(&offer.cell);
     let same = of_cell.and_then(|of_cell| of_cell.queued.get(&offer.n));
     let same = same.filter(|existing| existing.matches_criteria(needs));
-    let since = state.meta.now.0.saturating_sub(place.waited_ms);
+    let since = state.meta.now.0.saturating_sub(position.waited_ms);
     let new_key = QueueSortKey {
-        priority: place.priority,
+        priority: position.priority,
         rank: i64::try_from(since).unwrap_or(i64::MAX),
         index: state.meta.applied,
     };
@@ -452,7 +452,7 @@ fn select_reservation(state: &State, asked: &Reserve) -> Result<Option<Reservati
     let needs = &asked.criteria;
     let is_known = state
         .routing_config()
-        .is_some_and(|plan| plan.queues.contains_key(&needs.queue));
+        .is_some_and(|config| config.queues.contains_key(&needs.queue));
     let for_wrap_up = matches!(needs.selector, AgentSelector::WrapUp(_));
     if !for_wrap_up && (!is_known || state.meta.config_version < needs.config_version) {
         return Err(Refusal::RoutingConfigBehind {

@@ -171,23 +171,30 @@ fn create_conversation(
         });
     }
     state.check_archive_backlog()?;
-    let plan = state.routing_config().ok_or(Refusal::RoutingConfigBehind {
+    let config = state.routing_config().ok_or(Refusal::RoutingConfigBehind {
         version: state.meta.config_version.0,
         retry_after_ms: RETRY_MS,
     })?;
     let account =
-        plan.channel_accounts
+        config
+            .channel_accounts
             .get(&open.account)
             .ok_or_else(|| Refusal::AccountNotFound {
                 account: open.account.to_string(),
             })?;
     check_home_cell(state, record, open)?;
-    let route = choose_route((state.meta.config_version, plan), account, open);
+    let route = choose_route((state.meta.config_version, config), account, open);
     let queue = route.queue.clone();
-    let rules = check_queue(state, plan, &queue)?;
+    let rules = check_queue(state, config, &queue)?;
     check_hours(open, &queue, rules)?;
-    let conversation =
-        new_conversation(batch, record, open, plan, &account.channel, (&route, rules));
+    let conversation = new_conversation(
+        batch,
+        record,
+        open,
+        config,
+        &account.channel,
+        (&route, rules),
+    );
     let conversation = Arc::new(conversation);
     batch.push(Event::Opened {
         conversation: conversation.clone(),
@@ -282,16 +289,16 @@ pub(super) struct IntakeRoute<'p> {
 /// only if the rule points to the chosen queue. Those of the channel account and the routing hook
 /// always apply.
 pub(super) fn choose_route<'p>(
-    plan: (RoutingConfigVersion, &'p RoutingConfig),
+    versioned: (RoutingConfigVersion, &'p RoutingConfig),
     account: &'p ChannelAccountConfig,
     open: &'p Open,
 ) -> IntakeRoute<'p> {
     let decided = open.hook_result.as_deref();
     let hook_queue = decided.and_then(|decided| decided.queue.as_ref());
     // The routing configuration may have changed since the hook was called.
-    let hook_queue = hook_queue.filter(|queue| plan.1.queues.contains_key(*queue));
+    let hook_queue = hook_queue.filter(|queue| versioned.1.queues.contains_key(*queue));
     let rule = match open.queue {
-        None => first_matching_rule(plan, account, open),
+        None => first_matching_rule(versioned, account, open),
         Some(_) => None,
     };
     let rule = rule.filter(|rule| hook_queue.is_none_or(|queue| *queue == rule.queue));
@@ -314,7 +321,7 @@ pub(super) fn choose_route<'p>(
 
 /// Returns the first intake rule that matches the new conversation.
 fn first_matching_rule<'p>(
-    (version, plan): (RoutingConfigVersion, &'p RoutingConfig),
+    (version, config): (RoutingConfigVersion, &'p RoutingConfig),
     account: &ChannelAccountConfig,
     open: &Open,
 ) -> Option<&'p IntakeRule> {
@@ -331,10 +338,10 @@ fn first_matching_rule<'p>(
             && topic.is_none_or(|topic| open.topics.contains(topic))
             && rule.criteria.as_deref().is_none_or(|words| {
                 let is_read = !words.needs_classification() || matched_rows.contains(at);
-                is_read && attributes::match_rule(plan, (account, open), words)
+                is_read && attributes::match_rule(config, (account, open), words)
             })
     };
-    (0..).zip(&plan.intake).find(fits).map(|(_, rule)| rule)
+    (0..).zip(&config.intake).find(fits).map(|(_, rule)| rule)
 }
 
 /// Returns true if a language tag equals `language` or is a variant of it, as `en-US` is of `en`
@@ -360,10 +367,10 @@ pub(super) fn active_queue_rules<'s>(
 /// typed refusal with the text to show to the customer.
 pub(super) fn check_queue<'p>(
     state: &State,
-    plan: &'p RoutingConfig,
+    config: &'p RoutingConfig,
     queue: &QueueId,
 ) -> Result<&'p QueueConfig, Refusal> {
-    let rules = plan
+    let rules = config
         .queues
         .get(queue)
         .ok_or_else(|| Refusal::QueueNotFound {
@@ -410,17 +417,18 @@ struct SharedNames {
 fn shared_names(
     record: Option<&CustomerRecord>,
     open: &Open,
-    plan: &RoutingConfig,
+    config: &RoutingConfig,
     queue: &QueueId,
 ) -> SharedNames {
     let language = open.language.as_ref();
     let language = language.map(|tag| {
-        plan.languages
+        config
+            .languages
             .get_key_value(tag)
             .map_or(tag, |(known, _)| known)
     });
     SharedNames {
-        account: plan
+        account: config
             .channel_accounts
             .get_key_value(&open.account)
             .map_or(&open.account, |(known, _)| known)
@@ -428,13 +436,13 @@ fn shared_names(
         customer: record
             .map_or(&open.customer, |record| &record.customer)
             .clone(),
-        site: plan
+        site: config
             .sites
             .get_key_value(&open.site)
             .map_or(&open.site, |(known, _)| known)
             .clone(),
         language: language.cloned(),
-        queue: plan
+        queue: config
             .queues
             .get_key_value(queue)
             .map_or(queue, |(known, _)| known)
@@ -446,12 +454,12 @@ fn new_conversation(
     batch: &EventBatch<'_>,
     record: Option<&CustomerRecord>,
     open: &Open,
-    plan: &RoutingConfig,
+    config: &RoutingConfig,
     channel: &ChannelId,
     (route, rules): (&IntakeRoute<'_>, &QueueConfig),
 ) -> Conversation {
     let meta = &batch.state.meta;
-    let names = shared_names(record, open, plan, route.queue);
+    let names = shared_names(record, open, config, route.queue);
     let last_agent = open.last_agent.clone().filter(|_| rules.sticky.is_some());
     let queue_record = batch.state.queues.get(route.queue);
     Conversation {
@@ -459,7 +467,7 @@ fn new_conversation(
             cell: meta.cell,
             index: meta.applied,
         },
-        tenant: plan.tenant.clone(),
+        tenant: config.tenant.clone(),
         account: names.account,
         customer: names.customer,
         display_name: open.display_name.as_str().into(),
@@ -471,7 +479,7 @@ fn new_conversation(
             .iter()
             .map(|topic| topic.as_str().into())
             .collect(),
-        attributes: attributes::declared_only(plan, open),
+        attributes: attributes::declared_only(config, open),
         unclassified: open.body.is_none() && open.queue.is_none(),
         synthetic: open.synthetic,
         previous: record.and_then(|record| record.last).or(open.previous),

@@ -48,7 +48,7 @@ impl State {
     pub fn suspect_timeout_ms(&self, our_fault: bool) -> u64 {
         let usual = self
             .routing_config()
-            .map_or(15_000, |plan| plan.policy.agent_suspect_timeout_ms);
+            .map_or(15_000, |config| config.policy.agent_suspect_timeout_ms);
         if our_fault {
             usual.min(EDGE_DOWN_SUSPECT_MS)
         } else {
@@ -77,7 +77,7 @@ impl State {
     /// timeout for a site that is down if a server-side outage (`our_fault`) caused the silence and
     /// that is shorter.
     fn effective_lost_timeout_ms(&self, usual_ms: u64, our_fault: bool) -> u64 {
-        let policy = self.routing_config().map(|plan| &plan.policy);
+        let policy = self.routing_config().map(|config| &config.policy);
         match policy {
             Some(policy) if our_fault => usual_ms.min(policy.agent_lost_site_down_timeout_ms),
             _ => usual_ms,
@@ -179,7 +179,7 @@ fn check_leader_grace_period(batch: &EventBatch<'_>) -> Result<(), Refusal> {
     let heartbeat_ms = batch
         .state
         .routing_config()
-        .map_or(5_000, |plan| plan.policy.heartbeat_ms);
+        .map_or(5_000, |config| config.policy.heartbeat_ms);
     let earliest = leader
         .started_at
         .plus_ms(heartbeat_ms.saturating_mul(HEARTBEATS_MIN));

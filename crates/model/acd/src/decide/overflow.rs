@@ -21,7 +21,7 @@ pub(super) fn apply_overflow(batch: &mut EventBatch<'_>, action: &OverflowQueue)
     let state = batch.state;
     let rules = state
         .routing_config()
-        .and_then(|plan| plan.queues.get(&action.queue));
+        .and_then(|config| config.queues.get(&action.queue));
     let record = state.queues.get(&action.queue);
     let (Some(rules), Some(record)) = (rules, record) else {
         return CommandResult::Nothing;

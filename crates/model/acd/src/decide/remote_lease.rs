@@ -114,7 +114,7 @@ fn update_reserved_conversation(
 fn lost_timeout_ms(state: &State, conversation: &Conversation, away: &RemoteAgentPresence) -> u64 {
     let rules = state.rules(conversation);
     let usual_ms = rules.map_or(0, |rules| rules.timers.agent_lost_ms);
-    let policy = state.routing_config().map(|plan| &plan.policy);
+    let policy = state.routing_config().map(|config| &config.policy);
     match policy {
         Some(policy) if away.our_fault => usual_ms.min(policy.agent_lost_site_down_timeout_ms),
         _ => usual_ms,

@@ -21,28 +21,31 @@ use crate::transcript::{Author, RequeueReason};
 use types::ids::{AgentId, Body};
 use types::routing_config::{AgentProfile, RoutingConfig, VersionedRoutingConfig};
 
-pub(super) fn adopt(batch: &mut EventBatch<'_>, plan: &VersionedRoutingConfig) -> CommandResult {
+pub(super) fn adopt(
+    batch: &mut EventBatch<'_>,
+    versioned: &VersionedRoutingConfig,
+) -> CommandResult {
     let state = batch.state;
-    if plan.version <= state.meta.config_version {
+    if versioned.version <= state.meta.config_version {
         return CommandResult::Nothing;
     }
     let missing: Vec<&AgentId> = state
         .agents
         .keys()
-        .filter(|name| !plan.plan.agents.contains_key(*name))
+        .filter(|name| !versioned.config.agents.contains_key(*name))
         .collect();
-    rescind_invalid_offers(batch, &plan.plan);
+    rescind_invalid_offers(batch, &versioned.config);
     for name in missing {
         release_waiting(batch, name, ReleaseScope::All);
     }
-    release_unservable(batch, &plan.plan);
-    requeue_residency_violations(batch, &plan.plan);
+    release_unservable(batch, &versioned.config);
+    requeue_residency_violations(batch, &versioned.config);
     batch.push(Event::RoutingConfigActivated {
-        config: plan.clone(),
+        config: versioned.clone(),
     });
-    for (queue, rules) in &plan.plan.queues {
+    for (queue, rules) in &versioned.config.queues {
         let serves = |profile: &AgentProfile| rules.is_eligible(profile);
-        if !plan.plan.agents.values().any(serves) {
+        if !versioned.config.agents.values().any(serves) {
             batch.push(Event::Alarm(Alarm::NoEligibleAgents {
                 queue: queue.clone(),
             }));
@@ -55,22 +58,22 @@ pub(super) fn adopt(batch: &mut EventBatch<'_>, plan: &VersionedRoutingConfig) -
 /// configuration omits them.
 fn effective_profile<'s>(
     state: &'s State,
-    plan: &'s RoutingConfig,
+    config: &'s RoutingConfig,
     name: &AgentId,
 ) -> Option<&'s AgentProfile> {
     let before = || state.agents.get(name).map(|agent| &*agent.profile);
-    plan.agents.get(name).or_else(before)
+    config.agents.get(name).or_else(before)
 }
 
 /// Returns true if the new routing configuration does not allow the agent's site to serve this
 /// conversation. If it omits the channel account, the previous residency restriction applies.
 fn violates_residency(
-    (state, plan): (&State, &RoutingConfig),
+    (state, config): (&State, &RoutingConfig),
     conversation: &Conversation,
     profile: &AgentProfile,
 ) -> bool {
     let account = &conversation.account;
-    let residency = match plan.channel_accounts.get(account) {
+    let residency = match config.channel_accounts.get(account) {
         Some(found) => &found.residency,
         None => state.residency_of(account),
     };
@@ -80,18 +83,18 @@ fn violates_residency(
 /// Returns true if an agent's site and skills allow them to be offered a conversation under the new
 /// routing configuration.
 fn may_serve(
-    (state, plan): (&State, &RoutingConfig),
+    (state, config): (&State, &RoutingConfig),
     conversation: &Conversation,
     profile: &AgentProfile,
 ) -> bool {
     let last_rules = || state.queue_config(state.meta.config_version, &conversation.queue);
-    let rules = plan.queues.get(&conversation.queue).or_else(last_rules);
-    is_skilled(profile, rules) && !violates_residency((state, plan), conversation, profile)
+    let rules = config.queues.get(&conversation.queue).or_else(last_rules);
+    is_skilled(profile, rules) && !violates_residency((state, config), conversation, profile)
 }
 
 /// Rescinds open offers to local agents who were removed from the configuration and to any agent
 /// who would violate residency or lack the skills. The offers of one conversation are rescinded together.
-fn rescind_invalid_offers(batch: &mut EventBatch<'_>, plan: &RoutingConfig) {
+fn rescind_invalid_offers(batch: &mut EventBatch<'_>, config: &RoutingConfig) {
     let state = batch.state;
     for conversation in state.all_offered() {
         let Phase::Offered(offered) = &conversation.phase else {
@@ -100,10 +103,10 @@ fn rescind_invalid_offers(batch: &mut EventBatch<'_>, plan: &RoutingConfig) {
         let is_in_test_trace = state.remote_agent(conversation.id.index).is_none();
         let recipients = offered.to.iter().map(|offer| &offer.agent);
         let ended = recipients.filter(|name| {
-            let profile = effective_profile(state, plan, name);
-            let is_removed = is_in_test_trace && !plan.agents.contains_key(*name);
+            let profile = effective_profile(state, config, name);
+            let is_removed = is_in_test_trace && !config.agents.contains_key(*name);
             is_removed
-                || profile.is_some_and(|found| !may_serve((state, plan), conversation, found))
+                || profile.is_some_and(|found| !may_serve((state, config), conversation, found))
         });
         let ended: Vec<&AgentId> = ended.collect();
         rescind(batch, conversation, offered, &ended);
@@ -113,19 +116,20 @@ fn rescind_invalid_offers(batch: &mut EventBatch<'_>, plan: &RoutingConfig) {
 /// Requeues active and held conversations, and ends wrap-up, where the agent would violate
 /// residency under the new configuration. This includes remote agents and agents that the
 /// configuration omits.
-fn requeue_residency_violations(batch: &mut EventBatch<'_>, plan: &RoutingConfig) {
+fn requeue_residency_violations(batch: &mut EventBatch<'_>, config: &RoutingConfig) {
     let state = batch.state;
     for (name, index) in &state.indexes.agents {
-        let Some(profile) = effective_profile(state, plan, name) else {
+        let Some(profile) = effective_profile(state, config, name) else {
             continue;
         };
         end_detached(batch, name, |one| {
             let found = state.conversation(one.conversation);
-            found.is_some_and(|found| violates_residency((state, plan), found, profile))
+            found.is_some_and(|found| violates_residency((state, config), found, profile))
         });
         let has = index.conversations.iter();
         let found = has.filter_map(|index| state.conversations.get(index));
-        for conversation in found.filter(|found| violates_residency((state, plan), found, profile))
+        for conversation in
+            found.filter(|found| violates_residency((state, config), found, profile))
         {
             match &conversation.phase {
                 Phase::Active(_) | Phase::OnHold(_) => {
@@ -149,13 +153,13 @@ fn requeue_residency_violations(batch: &mut EventBatch<'_>, plan: &RoutingConfig
 
 /// Opens conversations to all eligible agents if they wait for a specific agent who can never
 /// handle them under the new configuration.
-fn release_unservable(batch: &mut EventBatch<'_>, plan: &RoutingConfig) {
+fn release_unservable(batch: &mut EventBatch<'_>, config: &RoutingConfig) {
     let state = batch.state;
-    for (name, profile) in &plan.agents {
+    for (name, profile) in &config.agents {
         release_waiting_where(batch, name, |conversation: &Conversation| {
-            let channel = plan.channels.get(&conversation.channel);
+            let channel = config.channels.get(&conversation.channel);
             let channel = channel.unwrap_or(&UNKNOWN_CHANNEL);
-            !may_serve((state, plan), conversation, profile)
+            !may_serve((state, config), conversation, profile)
                 || !can_ever_hold(channel, profile, &conversation.channel)
         });
     }

@@ -30,12 +30,12 @@ pub(super) const SUPERVISOR_REASON_BYTES_MAX: usize = 1_024;
 
 /// Builds the record of a supervisor's action for the routing decision.
 pub(super) fn supervisor_order(
-    staff: &StaffId,
+    supervisor: &StaffId,
     why: &str,
     to: Option<&QueueId>,
 ) -> Box<RoutingDirective> {
     Box::new(RoutingDirective {
-        by: Author::Supervisor(staff.clone()),
+        by: Author::Supervisor(supervisor.clone()),
         reason: why.into(),
         to: to.cloned(),
     })
@@ -46,12 +46,12 @@ pub(super) fn supervisor_order(
 pub(super) fn add_reason_remark(
     batch: &mut EventBatch<'_>,
     conversation: &Conversation,
-    staff: &StaffId,
+    supervisor: &StaffId,
     why: &str,
 ) {
     if !why.is_empty() {
         let body = Body::plaintext(why);
-        batch.push_remark(conversation, Author::Supervisor(staff.clone()), body);
+        batch.push_remark(conversation, Author::Supervisor(supervisor.clone()), body);
     }
 }
 

@@ -144,19 +144,20 @@ pub(super) fn transfer_to_queue(
     (found, ordered): (RoutingMethod, Box<RoutingDirective>),
 ) -> Result<(), Refusal> {
     let state = batch.state;
-    let plan = state.routing_config().ok_or(Refusal::RoutingConfigBehind {
+    let config = state.routing_config().ok_or(Refusal::RoutingConfigBehind {
         version: 0,
         retry_after_ms: RETRY_MS,
     })?;
     let wait_after_classification = conversation.is_waiting() && conversation.queue == *queue;
     let rules = if wait_after_classification {
-        plan.queues
+        config
+            .queues
             .get(queue)
             .ok_or_else(|| Refusal::QueueNotFound {
                 queue: queue.clone(),
             })?
     } else {
-        check_queue(state, plan, queue)?
+        check_queue(state, config, queue)?
     };
     let epoch = next_epoch(conversation.owner_epoch);
     detach_from_agents(batch, conversation);
@@ -437,8 +438,8 @@ impl State {
                 )
             }
             Command::Assign(action) => {
-                let staff = action.supervisor.clone();
-                let by = Actor::Supervisor { supervisor: staff };
+                let supervisor = action.supervisor.clone();
+                let by = Actor::Supervisor { supervisor };
                 (
                     action.conversation,
                     by,

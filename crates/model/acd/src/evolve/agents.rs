@@ -131,7 +131,7 @@ impl State {
         let cost = channel.map_or(0, |channel| self.channel(channel).cost);
         let ramp_ms = self
             .routing_config()
-            .map_or(0, |plan| plan.policy.login_ramp_up_ms);
+            .map_or(0, |config| config.policy.login_ramp_up_ms);
         let keeps_ramping =
             ramps && ramp_ms > 0 && !self.has_reached_average_load(name, queue, cost);
         if let Some(agent) = self.agent_mut(name) {

@@ -386,14 +386,14 @@ impl State {
     pub(super) fn reclassify(
         &mut self,
         conversations: &[ConversationId],
-        plan: RoutingConfigVersion,
+        version: RoutingConfigVersion,
     ) {
         for id in conversations {
             let Some(found) = self.conversations.get(&id.index) else {
                 continue;
             };
-            let reach = self.overflow_level_under(plan, found);
-            self.update_conversation(id.index, |record| record.set_class_config(plan, reach));
+            let reach = self.overflow_level_under(version, found);
+            self.update_conversation(id.index, |record| record.set_class_config(version, reach));
         }
     }
 

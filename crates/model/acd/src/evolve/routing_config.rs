@@ -15,22 +15,23 @@ use types::ids::{AccountId, AgentId, ConversationId, LogIndex, QueueId, RoutingC
 use types::routing_config::{Residency, RoutingConfig, VersionedRoutingConfig};
 
 impl State {
-    pub(super) fn adopt_routing_config(&mut self, plan: &VersionedRoutingConfig) {
+    pub(super) fn adopt_routing_config(&mut self, adopted: &VersionedRoutingConfig) {
         self.dequeue_all_remote_requests();
-        let bounds = self.retained_residencies(&plan.plan);
-        let revived = self.restored_queues(&plan.plan);
+        let bounds = self.retained_residencies(&adopted.config);
+        let revived = self.restored_queues(&adopted.config);
         let moved = self.unindex_waiting(&revived);
-        self.routing_configs.insert(plan.version, plan.plan.clone());
-        self.meta.config_version = plan.version;
+        self.routing_configs
+            .insert(adopted.version, adopted.config.clone());
+        self.meta.config_version = adopted.version;
         if !bounds.is_empty() {
-            self.meta.retained_residency.insert(plan.version, bounds);
+            self.meta.retained_residency.insert(adopted.version, bounds);
         }
-        self.adopt_queues(&plan.plan);
+        self.adopt_queues(&adopted.config);
         self.reindex_waiting(&revived, &moved);
-        self.adopt_agents(&plan.plan);
+        self.adopt_agents(&adopted.config);
         self.drop_unused_configs();
-        let (plans, aliases) = (&self.routing_configs, &self.meta.aliases);
-        let is_known = |plan| plans.contains_key(&plan) || aliases.contains_key(&plan);
+        let (configs, aliases) = (&self.routing_configs, &self.meta.aliases);
+        let is_known = |version| configs.contains_key(&version) || aliases.contains_key(&version);
         self.indexes.classes.invalidate_dropped_configs(is_known);
         let dropped = self.indexes.classes.drop_empty();
         self.indexes.classes.profiles_changed();
@@ -50,16 +51,16 @@ impl State {
 
     /// Returns the residency restrictions of channel accounts that the new configuration omits but
     /// that still have open conversations.
-    fn retained_residencies(&self, plan: &RoutingConfig) -> BTreeMap<AccountId, Residency> {
+    fn retained_residencies(&self, config: &RoutingConfig) -> BTreeMap<AccountId, Residency> {
         let accounts = self
             .routing_config()
             .into_iter()
-            .flat_map(|plan| &plan.channel_accounts);
+            .flat_map(|config| &config.channel_accounts);
         let named = accounts.map(|(account, found)| (account, &found.residency));
         let kept = self.meta.retained_residency.get(&self.meta.config_version);
         let bounds = named.chain(kept.into_iter().flatten());
         let lost = bounds.filter(|(account, residency)| {
-            !residency.is_anywhere() && !plan.channel_accounts.contains_key(*account)
+            !residency.is_anywhere() && !config.channel_accounts.contains_key(*account)
         });
         let mut lost: BTreeMap<AccountId, Residency> = lost
             .map(|(account, residency)| (account.clone(), residency.clone()))
@@ -75,9 +76,9 @@ impl State {
 
     /// Returns the previously removed queues that the new configuration defines again. Their
     /// conversations switch to the new rules if they use a configuration version without the queue.
-    fn restored_queues(&self, plan: &RoutingConfig) -> BTreeSet<QueueId> {
+    fn restored_queues(&self, config: &RoutingConfig) -> BTreeSet<QueueId> {
         let retired = self.queues.values().filter(|record| record.retired);
-        let back = retired.filter(|record| plan.queues.contains_key(&record.name));
+        let back = retired.filter(|record| config.queues.contains_key(&record.name));
         back.map(|record| record.name.clone()).collect()
     }
 
@@ -126,9 +127,9 @@ impl State {
         }
     }
 
-    fn adopt_queues(&mut self, plan: &RoutingConfig) {
+    fn adopt_queues(&mut self, config: &RoutingConfig) {
         let queues = Arc::make_mut(&mut self.queues);
-        for (name, content) in &plan.queues {
+        for (name, content) in &config.queues {
             match queues.get_mut(name) {
                 Some(record) => {
                     let record = Arc::make_mut(record);
@@ -143,7 +144,7 @@ impl State {
         }
         let derived = &self.indexes.queues;
         queues.retain(|name, record| {
-            if plan.queues.contains_key(name) {
+            if config.queues.contains_key(name) {
                 return true;
             }
             Arc::make_mut(record).retired = true;
@@ -155,9 +156,9 @@ impl State {
         });
     }
 
-    fn adopt_agents(&mut self, plan: &RoutingConfig) {
+    fn adopt_agents(&mut self, config: &RoutingConfig) {
         let agents = Arc::make_mut(&mut self.agents);
-        for (name, profile) in &plan.agents {
+        for (name, profile) in &config.agents {
             match agents.get_mut(name) {
                 Some(record) => {
                     let record = Arc::make_mut(record);
@@ -175,7 +176,7 @@ impl State {
         }
         let mut gone = Vec::new();
         for (name, record) in agents.iter_mut() {
-            if plan.agents.contains_key(name) {
+            if config.agents.contains_key(name) {
                 continue;
             }
             let index = self.indexes.agents.get(name);
@@ -211,22 +212,26 @@ impl State {
                 || is_referenced(version)
                 || aliases.values().any(|to| to == version)
         });
-        let plans = &self.routing_configs;
+        let configs = &self.routing_configs;
         let bounds = &mut self.meta.retained_residency;
-        bounds.retain(|version, _| plans.contains_key(version));
+        bounds.retain(|version, _| configs.contains_key(version));
     }
 
-    pub(super) fn repin(&mut self, conversations: &[ConversationId], plan: RoutingConfigVersion) {
+    pub(super) fn repin(
+        &mut self,
+        conversations: &[ConversationId],
+        version: RoutingConfigVersion,
+    ) {
         for id in conversations {
-            self.update_conversation(id.index, |record| record.pinned = plan);
+            self.update_conversation(id.index, |record| record.pinned = version);
         }
     }
 }
 
-fn new_queue(name: &QueueId, plan: &types::routing_config::QueueConfig) -> QueueRecord {
+fn new_queue(name: &QueueId, queue_config: &types::routing_config::QueueConfig) -> QueueRecord {
     QueueRecord {
         name: name.clone(),
-        config: Arc::new(plan.clone()),
+        config: Arc::new(queue_config.clone()),
         retired: false,
         totals: BTreeMap::new(),
         recent: Vec::new(),

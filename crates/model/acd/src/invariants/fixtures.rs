@@ -155,8 +155,8 @@ pub(super) fn rule_of(found: CheckResult) -> Option<InvariantKind> {
 
 /// Builds a test cell in which agent Ana has accepted Ann's conversation and Bob is waiting.
 pub(super) fn cell_with_busy_agent() -> (TestAcd, ConversationId, ConversationId) {
-    let mut acd = TestAcd::with(|plan| {
-        for agent in plan.agents.values_mut() {
+    let mut acd = TestAcd::with(|config| {
+        for agent in config.agents.values_mut() {
             agent.capacity = 25;
         }
     });

@@ -102,7 +102,7 @@ fn check_staffing(state: &State) -> CheckResult {
     let queues = state
         .routing_config()
         .into_iter()
-        .flat_map(|plan| &plan.queues);
+        .flat_map(|config| &config.queues);
     let sites: BTreeSet<&SiteId> = state.agents.values().map(|one| &one.profile.site).collect();
     let alone = sites.into_iter().map(|site| [site.clone()].into());
     let residencies: Vec<BTreeSet<SiteId>> = alone.chain([BTreeSet::new()]).collect();
@@ -182,11 +182,11 @@ fn availability_matches_index(whole: &FullState<'_>, class: &RoutingClass) -> bo
         more as u64
     });
     // Agents blocked by a contract limit are indexed separately from agents at capacity.
-    let kept = class.busy.iter().chain(classes.blocked_by_contract(class));
-    let kept: BTreeSet<&AgentId> = kept.collect();
+    let listed = class.busy.iter().chain(classes.blocked_by_contract(class));
+    let listed: BTreeSet<&AgentId> = listed.collect();
     indexed.eq(free.iter().map(|agent| &agent.name))
         && indexed_room.map(|set| set.spare_capacity).sum::<u64>() == room.sum::<u64>()
-        && kept.into_iter().eq(busy.iter().map(|agent| &agent.name))
+        && listed.into_iter().eq(busy.iter().map(|agent| &agent.name))
 }
 
 type WaitingByKind = BTreeMap<(QueueId, u8), BTreeSet<QueueSortKey>>;

@@ -64,14 +64,14 @@ impl Invariant for MatchingTerminates {
 
 /// Returns the maximum number of entries needed to finish all deferred work.
 fn max_entries_needed(state: &State) -> u64 {
-    let plan = state.meta.config_version;
+    let version = state.meta.config_version;
     let (mut waiting, mut behind, mut live) = (0_usize, 0_usize, 0_usize);
     let mut of_queues = BTreeMap::<&QueueId, usize>::new();
     for found in state.conversations() {
         live += usize::from(!matches!(found.phase, Phase::Closed(_)));
         if reference::is_queued(found) {
             waiting += 1;
-            behind += usize::from(found.class_config_version != plan);
+            behind += usize::from(found.class_config_version != version);
             *of_queues.entry(&found.queue).or_default() += 1;
         }
     }

@@ -267,10 +267,10 @@ mod tests {
         });
         assert_eq!(found, Some(InvariantKind::MemoryBounded));
         let found = violation_after(|state| {
-            let plan = Arc::new(test_config());
+            let config = Arc::new(test_config());
             for version in 1..=ROUTING_CONFIGS_MAX as u64 + 1 {
                 let version = types::ids::RoutingConfigVersion(version);
-                state.routing_configs.insert(version, plan.clone());
+                state.routing_configs.insert(version, config.clone());
             }
         });
         assert_eq!(found, Some(InvariantKind::MemoryBounded));

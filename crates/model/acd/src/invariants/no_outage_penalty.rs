@@ -225,7 +225,7 @@ fn check_lease_expiry(known: &ShadowState, state: &State, agent: &Agent) -> Chec
     }
     let heartbeat_ms = state
         .routing_config()
-        .map_or(5_000, |plan| plan.policy.heartbeat_ms);
+        .map_or(5_000, |config| config.policy.heartbeat_ms);
     let earliest = known
         .leaders
         .started_at
@@ -290,7 +290,7 @@ fn check_lost(
 fn lost_timeout_ms(at: &AppliedEntry<'_>, found: &Conversation) -> Option<u64> {
     let rules = reference::rules(at.state, found.pinned, found)?;
     let usual_ms = rules.timers.agent_lost_ms;
-    let policy = at.state.routing_config().map(|plan| &plan.policy);
+    let policy = at.state.routing_config().map(|config| &config.policy);
     Some(match (&at.entry.command, policy) {
         (Command::Lease(lease), Some(policy)) if lease.our_fault => {
             usual_ms.min(policy.agent_lost_site_down_timeout_ms)
@@ -501,8 +501,8 @@ mod tests {
 
     #[test]
     fn detects_work_taken_before_lost_timeout() {
-        let mut acd = TestAcd::with(|plan| {
-            for queue in plan.queues.values_mut() {
+        let mut acd = TestAcd::with(|config| {
+            for queue in config.queues.values_mut() {
                 queue.on_agent_lost = types::routing_config::OnAgentLost::Hold;
             }
         });

@@ -209,7 +209,7 @@ fn check_queues(state: &State) -> CheckResult {
 fn class_of_remote_request(state: &State, position: &QueuedRemoteRequest) -> ClassKey {
     let rules = state
         .routing_config()
-        .and_then(|plan| plan.queues.get(&position.queue));
+        .and_then(|config| config.queues.get(&position.queue));
     let key = match rules {
         Some(rules) => ClassKey::for_queue(rules, &position.channel, position.overflow_steps),
         None => ClassKey::without_rules(&position.channel),

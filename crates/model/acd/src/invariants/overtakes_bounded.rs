@@ -136,10 +136,10 @@ mod tests {
 
     #[test]
     fn cached_eligibility_matches_uncached() {
-        let mut acd = TestAcd::with(|plan| {
-            let billing = plan.queues.get_mut(&queue("billing")).unwrap();
+        let mut acd = TestAcd::with(|config| {
+            let billing = config.queues.get_mut(&queue("billing")).unwrap();
             billing.requires = vec![Requirement::Tier(1)];
-            for (person, tier) in plan.agents.values_mut().zip(1..) {
+            for (person, tier) in config.agents.values_mut().zip(1..) {
                 person.capacity = 25;
                 person.tier = tier;
             }

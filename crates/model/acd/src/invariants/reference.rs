@@ -173,28 +173,28 @@ pub fn fits_in_shift(agent: &Agent, conversation: &Conversation) -> bool {
 
 /// Returns true if an agent has capacity for one more conversation on a channel.
 fn has_capacity(state: &State, agent: &Agent, work: &AgentWorkload, channel: &ChannelId) -> bool {
-    let plan = state.channel(channel);
+    let channel_config = state.channel(channel);
     let exclusive = |name: &ChannelId| {
         let known = state
             .routing_config()
             .and_then(|acd| acd.channels.get(name));
         known.is_some_and(|channel| channel.exclusive)
     };
-    let alone = if plan.exclusive {
+    let alone = if channel_config.exclusive {
         work.is_empty()
     } else {
         !work.iter().any(|(name, _)| exclusive(name))
     };
     let count_for_channel = work.iter().filter(|(name, _)| name == channel).count() as u64;
     let limits = [
-        plan.count_max,
+        channel_config.count_max,
         agent.profile.count_max.get(channel).copied(),
     ];
     let within = limits
         .into_iter()
         .flatten()
         .all(|limit| count_for_channel < u64::from(limit));
-    let fits = units(work) + u64::from(plan.cost) <= u64::from(agent.profile.capacity);
+    let fits = units(work) + u64::from(channel_config.cost) <= u64::from(agent.profile.capacity);
     fits && within && alone
 }
 
@@ -206,7 +206,7 @@ pub fn rules<'s>(
     conversation: &Conversation,
 ) -> Option<&'s QueueConfig> {
     let known = state.routing_config_at(version);
-    let known = known.and_then(|plan| plan.queues.get(&conversation.queue));
+    let known = known.and_then(|config| config.queues.get(&conversation.queue));
     let last = state.queues.get(&conversation.queue);
     known.or(last.map(|record| &*record.config))
 }
@@ -217,8 +217,8 @@ pub fn is_paused_by_config(
     version: RoutingConfigVersion,
     conversation: &Conversation,
 ) -> bool {
-    let plan = state.routing_config_at(version);
-    let queue = plan.and_then(|plan| plan.queues.get(&conversation.queue));
+    let config = state.routing_config_at(version);
+    let queue = config.and_then(|config| config.queues.get(&conversation.queue));
     queue.is_some_and(|queue| queue.paused)
 }
 
@@ -274,8 +274,8 @@ pub(crate) fn residency<'s>(
     version: RoutingConfigVersion,
     found: &Conversation,
 ) -> Option<&'s Residency> {
-    let plan = state.routing_config_at(version);
-    let account = plan.and_then(|plan| plan.channel_accounts.get(&found.account));
+    let config = state.routing_config_at(version);
+    let account = config.and_then(|config| config.channel_accounts.get(&found.account));
     let noted = state.meta.retained_residency.get(&version);
     let noted = noted.and_then(|noted| noted.get(&found.account));
     account.map(|account| &account.residency).or(noted)

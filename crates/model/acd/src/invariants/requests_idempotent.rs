@@ -68,7 +68,7 @@ fn author_key(author: &Author) -> (u8, &str) {
         Author::Customer => (0, ""),
         Author::Agent(agent) => (1, agent.as_str()),
         Author::Bot => (2, ""),
-        Author::Supervisor(staff) => (3, staff.as_str()),
+        Author::Supervisor(supervisor) => (3, supervisor.as_str()),
         Author::System => (4, ""),
     }
 }

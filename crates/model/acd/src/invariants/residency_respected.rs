@@ -25,8 +25,8 @@ impl Invariant for ResidencyRespected {
         let Some((found, agent)) = found.zip(agent) else {
             return Ok(());
         };
-        let mut plans = [state.meta.config_version, found.class_config_version].into_iter();
-        if plans.any(|plan| reference::satisfies_residency(state, plan, (agent, found))) {
+        let mut versions = [state.meta.config_version, found.class_config_version].into_iter();
+        if versions.any(|version| reference::satisfies_residency(state, version, (agent, found))) {
             return Ok(());
         }
         let what = format!(
@@ -56,8 +56,11 @@ mod tests {
         let mut fixture = EntryFixture::no_op(&acd);
         fixture.events.clone_from(&acd.last_events);
         assert_eq!(fixture.check_with(ResidencyRespected), Ok(()));
-        for plan in fixture.after.routing_configs.values_mut() {
-            for account in std::sync::Arc::make_mut(plan).channel_accounts.values_mut() {
+        for config in fixture.after.routing_configs.values_mut() {
+            for account in std::sync::Arc::make_mut(config)
+                .channel_accounts
+                .values_mut()
+            {
                 account.residency = Residency::restricted_to([site("muc")].into());
             }
         }

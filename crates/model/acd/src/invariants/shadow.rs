@@ -171,9 +171,9 @@ impl ShadowState {
     /// Returns the conversations that use an agent's capacity or that the agent has on hold.
     pub(super) fn conversations_of(&self, agent: &AgentId) -> impl Iterator<Item = LogIndex> {
         let work = self.work.get(agent).into_iter();
-        let kept = self.on_hold_by_agent.get(agent).into_iter();
+        let tracked = self.on_hold_by_agent.get(agent).into_iter();
         work.flat_map(|work| work.keys().copied())
-            .chain(kept.flat_map(|kept| kept.iter().copied()))
+            .chain(tracked.flat_map(|tracked| tracked.iter().copied()))
     }
 
     /// Returns true if the conversation is on hold.
@@ -184,14 +184,14 @@ impl ShadowState {
     /// Updates the on-hold indexes for a conversation that enters `phase`.
     fn update_on_hold(&mut self, index: LogIndex, phase: &Phase) {
         if let Some(before) = self.on_hold.remove(&index)
-            && let Some(kept) = self.on_hold_by_agent.get_mut(&before)
+            && let Some(tracked) = self.on_hold_by_agent.get_mut(&before)
         {
-            kept.remove(&index);
+            tracked.remove(&index);
         }
         if let Phase::OnHold(hold) = phase {
             self.on_hold.insert(index, hold.agent.clone());
-            let kept = self.on_hold_by_agent.entry(hold.agent.clone()).or_default();
-            kept.insert(index);
+            let tracked = self.on_hold_by_agent.entry(hold.agent.clone()).or_default();
+            tracked.insert(index);
         }
     }
 
@@ -207,7 +207,7 @@ impl ShadowState {
     fn update_position(
         &mut self,
         index: LogIndex,
-        place: Option<ShadowPosition>,
+        position: Option<ShadowPosition>,
         taken: Vec<CapacityUse>,
     ) {
         if let Some(seen) = self.tracked.get_mut(&index) {
@@ -219,10 +219,10 @@ impl ShadowState {
                     work.remove(&index);
                 }
             }
-            seen.position = place;
+            seen.position = position;
             seen.taken = taken.clone();
         }
-        self.waiting.extend(place);
+        self.waiting.extend(position);
         for (agent, channel, units) in taken {
             let work = self.work.entry(agent).or_default();
             work.insert(index, (channel, units));
@@ -304,14 +304,14 @@ impl ShadowState {
         };
         // The fields that determine the position are final before matching reads the queue, so the
         // record after the entry can be used.
-        let place = match phase {
+        let position = match phase {
             Phase::Queued(waiting) if waiting.exclusivity == Exclusivity::No => found
                 .quarantined
                 .is_none()
                 .then(|| reference::queue_position(found)),
             _ => None,
         };
-        self.update_position(id.index, place, capacity_use_of(found, phase));
+        self.update_position(id.index, position, capacity_use_of(found, phase));
         self.update_on_hold(id.index, phase);
     }
 

@@ -184,8 +184,8 @@ pub(super) fn abandon_timeout_in_any_phase(
     state: &State,
     found: &Conversation,
 ) -> Option<(CellTime, u64)> {
-    let plan = state.routing_config_at(found.pinned);
-    let pinned = plan.and_then(|plan| plan.channels.get(&found.channel));
+    let config = state.routing_config_at(found.pinned);
+    let pinned = config.and_then(|config| config.channels.get(&found.channel));
     let channel = pinned.unwrap_or_else(|| state.channel(&found.channel));
     let (at, period_ms) = match found.disconnect {
         Some(disconnection) if disconnection.our_fault => {

@@ -146,9 +146,9 @@ fn check_units(
         return Ok(());
     };
     phase.capacity_users().try_for_each(|(agent, units)| {
-        let kept = before.iter().find(|(holder, ..)| holder == agent);
-        let due = match kept {
-            Some((_, _, kept)) => *kept,
+        let previous = before.iter().find(|(holder, ..)| holder == agent);
+        let due = match previous {
+            Some((_, _, previous)) => *previous,
             None if state.remote_agent_of(found).is_some() => return Ok(()),
             None => state.channel(&found.channel).cost,
         };

@@ -147,9 +147,9 @@ mod tests {
     /// Builds an entry in which Ana has one conversation and Ben is offered another, under a
     /// contract limit of `allowed`.
     fn offer_second_conversation(allowed: u32) -> EntryFixture {
-        let mut acd = TestAcd::with(|plan| {
+        let mut acd = TestAcd::with(|config| {
             for name in ["ana", "ben"] {
-                let profile = plan.agents.get_mut(&agent(name)).unwrap();
+                let profile = config.agents.get_mut(&agent(name)).unwrap();
                 profile.pool = Pool::Outsourcer;
                 profile.capacity = 25;
             }
@@ -160,12 +160,12 @@ mod tests {
         let open = acd.open_command("bob");
         let mut fixture = EntryFixture::apply(&mut acd, Command::Open(open));
         let active_version = fixture.after.meta.config_version;
-        let plan = fixture
+        let config = fixture
             .after
             .routing_configs
             .get_mut(&active_version)
             .unwrap();
-        let fra = Arc::make_mut(plan).sites.get_mut(&site("fra")).unwrap();
+        let fra = Arc::make_mut(config).sites.get_mut(&site("fra")).unwrap();
         fra.outsourced_max = Some(allowed);
         fixture
     }

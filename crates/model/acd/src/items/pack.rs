@@ -276,9 +276,9 @@ impl ItemWriter {
                 self.name(agent.text(), context);
             }
             Author::Bot => self.byte(2),
-            Author::Supervisor(staff) => {
+            Author::Supervisor(supervisor) => {
                 self.byte(3);
-                self.name(staff.text(), context);
+                self.name(supervisor.text(), context);
             }
             Author::System => self.byte(4),
         }

@@ -61,16 +61,18 @@ fn command(stored: &Stored) -> DecodeResult<Command> {
         Stored::LogOut(cmd) => Command::LogOut(log_out(cmd)?),
         Stored::SetStatus(cmd) => Command::SetStatus(set_status(cmd)?),
         Stored::SetNextStatus(cmd) => Command::SetNextStatus(set_status(cmd)?),
-        Stored::ReassignAgent(act) => Command::ReassignAgent(assignment::reassign_agent(act)?),
+        Stored::ReassignAgent(action) => {
+            Command::ReassignAgent(assignment::reassign_agent(action)?)
+        }
         Stored::Lease(changed) => Command::Lease(lease(changed)?),
         Stored::OfferShown(shown) => Command::AckOffer(offer_ref(Some(shown))?),
         Stored::Accept(cmd) => Command::Accept(accept(cmd)?),
         Stored::Decline(cmd) => Command::Decline(decline(cmd)?),
         Stored::Note(cmd) => Command::Note(note(cmd)?),
-        Stored::Hold(act) => Command::Hold(owner_action(act)?),
-        Stored::Resume(act) => Command::Resume(owner_action(act)?),
+        Stored::Hold(action) => Command::Hold(owner_action(action)?),
+        Stored::Resume(action) => Command::Resume(owner_action(action)?),
         Stored::Transfer(cmd) => Command::Transfer(transfer(cmd)?),
-        Stored::FinishWrapUp(act) => Command::FinishWrapUp(owner_action(act)?),
+        Stored::FinishWrapUp(action) => Command::FinishWrapUp(owner_action(action)?),
         Stored::Unquarantine(cmd) => Command::Unquarantine(unquarantine(cmd)?),
         Stored::ArchivedUpto(next) => Command::ArchivedUpto(archived_upto(next)?),
         Stored::Checkpoint(found) => Command::Checkpoint(checkpoint_hashes(found)?),
@@ -83,18 +85,18 @@ fn command(stored: &Stored) -> DecodeResult<Command> {
             shift: shift(set.shift)?,
             no_time_queues: blocked_queues(&set.blocked_queues)?,
         }),
-        Stored::OverflowQueue(act) => Command::OverflowQueue(overflow_queue(act)?),
-        Stored::StartRemoteRequest(act) => {
-            Command::RequestRemoteAgent(cross_cell::request_remote_agent(act)?)
+        Stored::OverflowQueue(action) => Command::OverflowQueue(overflow_queue(action)?),
+        Stored::StartRemoteRequest(action) => {
+            Command::RequestRemoteAgent(cross_cell::request_remote_agent(action)?)
         }
-        Stored::RemoteRequestAnswered(said) => {
-            Command::RemoteRequestAnswered(cross_cell::remote_request_answered(said)?)
+        Stored::RemoteRequestAnswered(answered) => {
+            Command::RemoteRequestAnswered(cross_cell::remote_request_answered(answered)?)
         }
         Stored::AbandonRemoteRequest(found) => Command::CancelRemoteRequest(offer(Some(found))?),
         Stored::ReservationReleased(found) => Command::RemoteRequestReleased(offer(Some(found))?),
         Stored::ReserveAgent(cmd) => Command::Reserve(cross_cell::reserve(cmd)?),
-        Stored::ReleaseReservation(said) => {
-            Command::ReleaseReservation(cross_cell::release_reservation(said)?)
+        Stored::ReleaseReservation(answered) => {
+            Command::ReleaseReservation(cross_cell::release_reservation(answered)?)
         }
         Stored::RemoteAgentPresence(away) => {
             Command::RemoteAgentPresence(cross_cell::remote_agent_presence(away)?)
@@ -188,13 +190,13 @@ pub(crate) fn owned_buckets(stored: &pb::OwnedBuckets) -> DecodeResult<OwnedBuck
 pub(crate) fn versioned_routing_config(
     stored: &pb::AdoptRoutingConfig,
 ) -> DecodeResult<VersionedRoutingConfig> {
-    let plan = crate::routing_config::routing_config_from_wire(required(
+    let config = crate::routing_config::routing_config_from_wire(required(
         stored.config.as_ref(),
         "config",
     )?)?;
     Ok(VersionedRoutingConfig {
         version: RoutingConfigVersion(stored.version),
-        plan: Arc::new(plan),
+        config: Arc::new(config),
     })
 }
 

@@ -57,7 +57,7 @@ impl HashChainApplier {
         self.append(&(before, index, reply, &applied.events));
         for event in &applied.events {
             if let Event::RoutingConfigActivated { config } = event {
-                let content = routing_config_to_wire(&config.plan).encode_to_vec();
+                let content = routing_config_to_wire(&config.config).encode_to_vec();
                 self.append(&(config.version, truncated_hash(&content)));
             }
         }

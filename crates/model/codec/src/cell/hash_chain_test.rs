@@ -34,7 +34,7 @@ impl ChainedCell {
         let mut chained = Self::new();
         chained.apply(Command::ActivateRoutingConfig(VersionedRoutingConfig {
             version: RoutingConfigVersion(1),
-            plan: Arc::new(config),
+            config: Arc::new(config),
         }));
         chained
     }

@@ -159,7 +159,7 @@ pub(crate) fn owned_buckets(held: &OwnedBuckets) -> pb::OwnedBuckets {
 pub(crate) fn versioned_routing_config(adopt: &VersionedRoutingConfig) -> pb::AdoptRoutingConfig {
     pb::AdoptRoutingConfig {
         version: adopt.version.0,
-        config: Some(crate::routing_config::routing_config_to_wire(&adopt.plan)),
+        config: Some(crate::routing_config::routing_config_to_wire(&adopt.config)),
     }
 }
 

@@ -128,7 +128,7 @@ fn layouts() -> impl Strategy<Value = ControlCommand> {
             by,
             change,
         })),
-        (any::<u64>(), any::<[u32; 2]>()).prop_map(|(node, kept)| ControlCommand::Refound(
+        (any::<u64>(), any::<[u32; 2]>()).prop_map(|(node, kept)| ControlCommand::ForceNewCluster(
             ForceNewCluster {
                 cluster: ClusterId::new("again").expect("well formed"),
                 node: NodeId(node),
@@ -153,7 +153,7 @@ fn layouts() -> impl Strategy<Value = ControlCommand> {
 fn commands() -> impl Strategy<Value = ControlCommand> {
     let members = || proptest::collection::btree_map(names(), any::<u64>().prop_map(NodeId), 0..4);
     prop_oneof![
-        joins().prop_map(|join| ControlCommand::Found(BootstrapCluster {
+        joins().prop_map(|join| ControlCommand::Bootstrap(BootstrapCluster {
             cluster: ClusterId::new("6f1c2d3e-0000-4abc-8def-0123456789ab").expect("well formed"),
             cluster_name: join.software_version.clone(),
             profile: join.profile,
@@ -204,12 +204,12 @@ fn commands() -> impl Strategy<Value = ControlCommand> {
             })
         }),
         any::<u32>().prop_map(|cell| ControlCommand::CellRunning { cell: CellId(cell) }),
-        (names(), any::<u64>(), routing_configs()).prop_map(|(by, expected, plan)| {
-            ControlCommand::ApplyPlan(ApplyRoutingConfig {
+        (names(), any::<u64>(), routing_configs()).prop_map(|(by, expected, config)| {
+            ControlCommand::ApplyRoutingConfig(ApplyRoutingConfig {
                 request_id: request("p-1"),
                 by,
                 expected: RoutingConfigVersion(expected),
-                plan: Arc::new(plan),
+                config: Arc::new(config),
             })
         }),
     ]
@@ -241,16 +241,16 @@ proptest! {
 
 #[test]
 fn embedded_routing_config_has_its_own_format_version() {
-    let plan = ApplyRoutingConfig {
+    let apply = ApplyRoutingConfig {
         request_id: request("p-1"),
         by: "op".parse().expect("well formed"),
         expected: RoutingConfigVersion(0),
-        plan: Arc::new(empty_routing_config()),
+        config: Arc::new(empty_routing_config()),
     };
     let entry = ControlEntry {
         at: CellTime(1),
         wall_ms: 2,
-        command: ControlCommand::ApplyPlan(plan),
+        command: ControlCommand::ApplyRoutingConfig(apply),
     };
     let mut bytes = encode_entry(&entry);
     let tenant = bytes

@@ -35,7 +35,7 @@ pub(super) fn entry(stored: &pb::ControlEntry) -> DecodeResult<ControlEntry> {
 
 fn command(stored: &Stored) -> DecodeResult<ControlCommand> {
     Ok(match stored {
-        Stored::Bootstrap(cmd) => ControlCommand::Found(bootstrap(cmd)?),
+        Stored::Bootstrap(cmd) => ControlCommand::Bootstrap(bootstrap(cmd)?),
         Stored::Join(cmd) => ControlCommand::Join(join(cmd)?),
         Stored::NodeAddress(moved) => ControlCommand::NodeAddress(node_address(moved)?),
         Stored::DecommissionNode(cmd) => ControlCommand::RetireNode(DecommissionNode {
@@ -52,7 +52,7 @@ fn command(stored: &Stored) -> DecodeResult<ControlCommand> {
         }),
         Stored::Drain(cmd) => ControlCommand::Drain(drain(cmd)?),
         Stored::Resume(cmd) => ControlCommand::Resume(resume(cmd)?),
-        Stored::ForceNewCluster(cmd) => ControlCommand::Refound(ForceNewCluster {
+        Stored::ForceNewCluster(cmd) => ControlCommand::ForceNewCluster(ForceNewCluster {
             cluster: cluster(&cmd.cluster)?,
             node: NodeId(cmd.node),
             surviving_cells: cmd.surviving_cells.iter().copied().map(CellId).collect(),
@@ -77,7 +77,9 @@ fn command(stored: &Stored) -> DecodeResult<ControlCommand> {
         Stored::CellRunning(running) => ControlCommand::CellRunning {
             cell: CellId(running.cell),
         },
-        Stored::ApplyRoutingConfig(cmd) => ControlCommand::ApplyPlan(apply_routing_config(cmd)?),
+        Stored::ApplyRoutingConfig(cmd) => {
+            ControlCommand::ApplyRoutingConfig(apply_routing_config(cmd)?)
+        }
         Stored::MoveRegion(moved) => ControlCommand::MoveRegion {
             region: name(&moved.region, "region")?,
             cell: CellId(moved.cell),
@@ -298,7 +300,7 @@ fn apply_routing_config(stored: &pb::ApplyRoutingConfig) -> DecodeResult<ApplyRo
         request_id: request_id(stored.request_id.as_ref())?,
         by: name(&stored.by, "by")?,
         expected: RoutingConfigVersion(stored.expected_version),
-        plan: Arc::new(crate::routing_config::routing_config_from_wire(required(
+        config: Arc::new(crate::routing_config::routing_config_from_wire(required(
             stored.config.as_ref(),
             "config",
         )?)?),

@@ -33,7 +33,7 @@ pub(super) fn entry(entry: &ControlEntry) -> pb::ControlEntry {
 
 fn command(command: &ControlCommand) -> Stored {
     match command {
-        ControlCommand::Found(cmd) => Stored::Bootstrap(bootstrap(cmd)),
+        ControlCommand::Bootstrap(cmd) => Stored::Bootstrap(bootstrap(cmd)),
         ControlCommand::Join(cmd) => Stored::Join(join(cmd)),
         ControlCommand::NodeAddress(moved) => Stored::NodeAddress(node_address(moved)),
         ControlCommand::RetireNode(cmd) => Stored::DecommissionNode(decommission_node(cmd)),
@@ -41,7 +41,7 @@ fn command(command: &ControlCommand) -> Stored {
         ControlCommand::RemoveNode(cmd) => Stored::RemoveNode(remove_node(cmd)),
         ControlCommand::Drain(cmd) => Stored::Drain(drain(cmd)),
         ControlCommand::Resume(cmd) => Stored::Resume(resume(cmd)),
-        ControlCommand::Refound(cmd) => Stored::ForceNewCluster(pb::ForceNewCluster {
+        ControlCommand::ForceNewCluster(cmd) => Stored::ForceNewCluster(pb::ForceNewCluster {
             cluster: cmd.cluster.to_string(),
             node: cmd.node.0,
             surviving_cells: cmd.surviving_cells.iter().map(|cell| cell.0).collect(),
@@ -53,7 +53,9 @@ fn command(command: &ControlCommand) -> Stored {
         ControlCommand::CellRunning { cell } => {
             Stored::CellRunning(pb::CellRunning { cell: cell.0 })
         }
-        ControlCommand::ApplyPlan(cmd) => Stored::ApplyRoutingConfig(apply_routing_config(cmd)),
+        ControlCommand::ApplyRoutingConfig(cmd) => {
+            Stored::ApplyRoutingConfig(apply_routing_config(cmd))
+        }
         ControlCommand::GiveUpCell(cmd) => Stored::AbandonCell(pb::AbandonCell {
             request_id: Some(request_id_to_wire(&cmd.request_id)),
             by: cmd.by.to_string(),
@@ -283,6 +285,6 @@ fn apply_routing_config(apply: &ApplyRoutingConfig) -> pb::ApplyRoutingConfig {
         request_id: Some(request_id_to_wire(&apply.request_id)),
         by: apply.by.to_string(),
         expected_version: apply.expected.0,
-        config: Some(crate::routing_config::routing_config_to_wire(&apply.plan)),
+        config: Some(crate::routing_config::routing_config_to_wire(&apply.config)),
     }
 }

@@ -13,13 +13,13 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn routing_config_round_trips(plan in routing_configs()) {
-        prop_assert_eq!(decode_routing_config(&encode_routing_config(&plan)), Ok(plan));
+    fn routing_config_round_trips(config in routing_configs()) {
+        prop_assert_eq!(decode_routing_config(&encode_routing_config(&config)), Ok(config));
     }
 
     #[test]
-    fn decoding_corrupt_config_does_not_panic(plan in routing_configs(), at in any::<prop::sample::Index>(), bit in 0_u8..8) {
-        let mut bytes = encode_routing_config(&plan);
+    fn decoding_corrupt_config_does_not_panic(config in routing_configs(), at in any::<prop::sample::Index>(), bit in 0_u8..8) {
+        let mut bytes = encode_routing_config(&config);
         let at = at.index(bytes.len());
         bytes[at] ^= 1 << bit;
         let _ = decode_routing_config(&bytes);
@@ -42,14 +42,14 @@ fn newer_config_format_is_rejected() {
 
 #[test]
 fn config_larger_than_one_mebibyte_is_invalid() {
-    let mut plan = empty_routing_config();
+    let mut config = empty_routing_config();
     for n in 0..300 {
-        plan.skills.insert(
+        config.skills.insert(
             format!("s{n}").parse().expect("well formed"),
             "x".repeat(4_096),
         );
     }
-    let problems: Vec<_> = validate_routing_config(&plan)
+    let problems: Vec<_> = validate_routing_config(&config)
         .into_iter()
         .map(|error| error.problem)
         .collect();

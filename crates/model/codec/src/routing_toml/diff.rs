@@ -96,11 +96,11 @@ type SectionSortKey = (usize, String);
 type SectionHeader = (&'static str, String);
 
 fn split_sections(
-    plan: Option<&RoutingConfig>,
+    config: Option<&RoutingConfig>,
 ) -> (BTreeMap<SectionSortKey, (SectionHeader, Pairs)>, Vec<Pairs>) {
     let mut named = BTreeMap::new();
     let mut rows = Vec::new();
-    for section in plan.map(sections).unwrap_or_default() {
+    for section in config.map(sections).unwrap_or_default() {
         let pairs = flatten_keys(&section);
         match section.kind {
             INTAKE => rows.push(pairs),

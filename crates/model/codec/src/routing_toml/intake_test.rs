@@ -17,8 +17,8 @@ fn parse_with_condition(condition: &str) -> Result<RoutingConfig, Vec<RoutingTom
 fn condition_supports_and_or_and_not() {
     let condition =
         "customer.level has \"gold\" and not channel == \"voice\" or number.orders >= 3";
-    let plan = parse_with_condition(condition).expect("the configuration is valid");
-    let words = plan.intake[0]
+    let config = parse_with_condition(condition).expect("the configuration is valid");
+    let words = config.intake[0]
         .criteria
         .as_ref()
         .expect("the rule has criteria");
@@ -75,8 +75,8 @@ fn topics_and_languages_are_normalized() {
         "[[intake]]\ntopic = \"ＶＩＰ\"\nlanguage = \"EN\"\nwhen = '{condition}'\n\
          recent = {{ within = \"1d\", topic = \"Refund\" }}\nqueue = \"account-en\"\n\n[[intake]]"
     );
-    let plan = parse(&SAMPLE.replacen("\n[[intake]]", &format!("\n{row}"), 1)).unwrap();
-    let rule = &plan.intake[0];
+    let config = parse(&SAMPLE.replacen("\n[[intake]]", &format!("\n{row}"), 1)).unwrap();
+    let rule = &config.intake[0];
     let criteria = rule.criteria.as_ref().unwrap();
     assert_eq!(rule.topic.as_deref(), Some("vip"));
     assert_eq!(rule.language.as_ref().unwrap().as_str(), "en");

@@ -55,9 +55,9 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
-    fn rendered_config_round_trips(plan in routing_configs()) {
-        let text = render(&plan);
-        prop_assert_eq!(parse_unchecked(&text), Ok(plan), "{}", text);
+    fn rendered_config_round_trips(config in routing_configs()) {
+        let text = render(&config);
+        prop_assert_eq!(parse_unchecked(&text), Ok(config), "{}", text);
     }
 
     #[test]
@@ -81,19 +81,19 @@ fn small_config_is_valid() {
 
 #[test]
 fn sample_is_valid_with_three_sites_six_queues_and_forty_agents() {
-    let plan = parse(SAMPLE).expect("the sample configuration is valid");
+    let config = parse(SAMPLE).expect("the sample configuration is valid");
     assert_eq!(
-        (plan.sites.len(), plan.queues.len(), plan.agents.len()),
+        (config.sites.len(), config.queues.len(), config.agents.len()),
         (3, 6, 40)
     );
-    let languages: Vec<&str> = plan
+    let languages: Vec<&str> = config
         .languages
         .keys()
         .map(types::ids::LanguageId::as_str)
         .collect();
     assert_eq!(languages, ["de", "en", "zh"]);
-    assert!(encode_routing_config(&plan).len() < 16 * 1_024);
-    assert_eq!(parse(&render(&plan)), Ok(plan));
+    assert!(encode_routing_config(&config).len() < 16 * 1_024);
+    assert_eq!(parse(&render(&config)), Ok(config));
 }
 
 #[test]
@@ -213,8 +213,8 @@ fn invalid_condition_is_reported_at_its_position() {
 fn overflow_step_lists_only_relaxations_and_keeps_other_requirements() {
     let step = "overflow = [{ after = \"30s\", skills = { orders = 1 }, pools = [\"reserve\"] }]\n";
     let text = SMALL.replacen("[agent.ana]", &format!("{step}\n[agent.ana]"), 1);
-    let plan = parse(&text).expect("the configuration is valid");
-    let queue = plan.queues.values().next().expect("the queue exists");
+    let config = parse(&text).expect("the configuration is valid");
+    let queue = config.queues.values().next().expect("the queue exists");
     let words: Vec<String> = queue
         .requirements_at(1)
         .iter()
@@ -228,7 +228,7 @@ fn overflow_step_lists_only_relaxations_and_keeps_other_requirements() {
             "Pools({Frontline, Reserve})"
         ]
     );
-    assert!(render(&plan).contains(step), "{}", render(&plan));
+    assert!(render(&config).contains(step), "{}", render(&config));
     let more = text.replacen("orders = 1", "orders = 3", 1);
     // An invalid configuration still renders, so that users can see what they have.
     let narrow = parse_unchecked(&more.replacen(
@@ -249,8 +249,8 @@ fn overflow_step_lists_only_relaxations_and_keeps_other_requirements() {
 fn agent_costs_round_trip_and_are_validated() {
     let costs = "costs = [{ agents = \"language.de < 5\", wait = \"20s\" }]\n";
     let text = SMALL.replacen("[agent.ana]", &format!("{costs}\n[agent.ana]"), 1);
-    let plan = parse(&text).expect("the configuration is valid");
-    assert!(render(&plan).contains(costs), "{}", render(&plan));
+    let config = parse(&text).expect("the configuration is valid");
+    assert!(render(&config).contains(costs), "{}", render(&config));
     let found = parse(&text.replacen("language.de", "language.ed", 1));
     let found = found.expect_err("the language does not exist")[0].to_string();
     assert!(found.contains("queue.orders.costs[0]"), "{found}");
@@ -266,14 +266,18 @@ fn overflow_step_can_drop_condition_or_allow_any_agent() {
         SMALL.replacen("[agent.ana]", &format!("{queue}\n[agent.ana]"), 1)
     };
     let last = |step: &str| {
-        let plan = parse(&with(step)).expect("the configuration is valid");
+        let config = parse(&with(step)).expect("the configuration is valid");
         assert_eq!(
-            parse(&render(&plan)).as_ref(),
-            Ok(&plan),
+            parse(&render(&config)).as_ref(),
+            Ok(&config),
             "{}",
-            render(&plan)
+            render(&config)
         );
-        let queue = plan.queues.into_values().next().expect("the queue exists");
+        let queue = config
+            .queues
+            .into_values()
+            .next()
+            .expect("the queue exists");
         let last = queue.final_requirements().iter();
         last.map(|one| format!("{one:?}")).collect::<Vec<_>>()
     };
@@ -306,13 +310,17 @@ fn overflow_trigger_clears_at_half_its_threshold_by_default() {
         SMALL.replacen("[agent.ana]", &format!("{step}\n[agent.ana]"), 1)
     };
     let parse_trigger = |trigger: &str| {
-        let plan = parse(&with_overflow(trigger)).expect("the configuration is valid");
+        let config = parse(&with_overflow(trigger)).expect("the configuration is valid");
         assert_eq!(
-            parse(&render(&plan)).as_ref(),
-            Ok(&plan),
+            parse(&render(&config)).as_ref(),
+            Ok(&config),
             "the configuration round-trips"
         );
-        let queue = plan.queues.into_values().next().expect("the queue exists");
+        let queue = config
+            .queues
+            .into_values()
+            .next()
+            .expect("the queue exists");
         queue.overflow[0].trigger
     };
     let long = parse_trigger("queue_depth = 50, expected_wait = \"3m\"");
@@ -357,8 +365,8 @@ fn channel_defaults_depend_on_channel_name() {
         let text = SMALL
             .replacen("[channel.web]\ncost = 25", &format!("[channel.{name}]"), 1)
             .replacen("channel = \"web\"", &format!("channel = \"{name}\""), 1);
-        let plan = parse(&text).expect("the configuration is valid");
-        let found: Vec<_> = plan
+        let config = parse(&text).expect("the configuration is valid");
+        let found: Vec<_> = config
             .channels
             .values()
             .map(|channel| {
@@ -380,9 +388,9 @@ fn channel_defaults_depend_on_channel_name() {
 fn explicit_channel_settings_override_defaults() {
     let explicit =
         "[channel.voice]\nexclusive = false\ncost = 50\nshort_abandon = \"3s\"\n[channel.web]";
-    let plan =
+    let config =
         parse(&SMALL.replacen("[channel.web]", explicit, 1)).expect("the configuration is valid");
-    let voice = &plan.channels[&"voice".parse().expect("well formed")];
+    let voice = &config.channels[&"voice".parse().expect("well formed")];
     assert_eq!(
         (
             voice.cost,
@@ -417,13 +425,16 @@ fn boost_is_parsed_and_rejected_if_no_queue_allows_it() {
         ]
     );
     let allowed = boosted.replacen("[queue.orders]", "[queue.orders]\nboost_max = \"5m\"", 1);
-    let plan = parse(&allowed).expect("the configuration is valid");
-    let accounts: Vec<u64> = plan
+    let config = parse(&allowed).expect("the configuration is valid");
+    let accounts: Vec<u64> = config
         .channel_accounts
         .values()
         .map(|account| account.boost_ms)
         .collect();
-    assert_eq!((plan.intake[0].boost_ms, accounts), (120_000, vec![30_000]));
+    assert_eq!(
+        (config.intake[0].boost_ms, accounts),
+        (120_000, vec![30_000])
+    );
 }
 
 #[test]
@@ -457,9 +468,9 @@ fn residency_requires_three_sites_including_home_and_eligible_agents() {
             "19:13: channel_account.web-de.residency: the channel account's own site \"fra\" is missing; add it, because it is the home region of the account's customers",
         ]
     );
-    let plan =
+    let config =
         parse(&with_residency("[\"muc\", \"dub\", \"fra\"]")).expect("the configuration is valid");
-    let account = plan
+    let account = config
         .channel_accounts
         .values()
         .next()
@@ -477,8 +488,8 @@ fn intake_rule_can_match_customer_attributes_and_history() {
     let known = row(
         "attributes = { level = [\"gold\", \"platinum\"], region = [\"fra\"] }\nrecent = { count = 2, within = \"7d\" }",
     );
-    let plan = parse(&known).expect("the configuration is valid");
-    let words = plan.intake[0]
+    let config = parse(&known).expect("the configuration is valid");
+    let words = config.intake[0]
         .criteria
         .as_ref()
         .expect("the rule has criteria");
@@ -551,7 +562,7 @@ fn syntax_error_has_line_and_column() {
 
 #[test]
 fn sample_routes_each_topic_to_queue_of_same_language() {
-    let plan = parse(SAMPLE).expect("the sample configuration is valid");
+    let config = parse(SAMPLE).expect("the sample configuration is valid");
     let queue = |language: &str, topic: &str| {
         let is_match = |rule: &&types::routing_config::IntakeRule| {
             rule.language
@@ -559,7 +570,8 @@ fn sample_routes_each_topic_to_queue_of_same_language() {
                 .is_none_or(|known| known.as_str() == language)
                 && rule.topic.as_ref().is_none_or(|known| known == topic)
         };
-        plan.intake
+        config
+            .intake
             .iter()
             .find(is_match)
             .map(|rule| rule.queue.to_string())
@@ -581,8 +593,8 @@ fn sample_routes_each_topic_to_queue_of_same_language() {
 
 #[test]
 fn sample_has_expected_costs_short_abandons_and_default_capacity() {
-    let plan = parse(SAMPLE).expect("the sample configuration is valid");
-    let channels: Vec<_> = plan
+    let config = parse(SAMPLE).expect("the sample configuration is valid");
+    let channels: Vec<_> = config
         .channels
         .iter()
         .map(|(name, channel)| (name.as_str(), channel.cost, channel.short_abandon_ms))
@@ -603,7 +615,7 @@ fn sample_has_expected_costs_short_abandons_and_default_capacity() {
         .expect("at least one agent has no explicit capacity");
     let name = without_capacity.split(']').next().expect("a name");
     assert_eq!(
-        plan.agents[&name.parse().expect("well formed")].capacity,
+        config.agents[&name.parse().expect("well formed")].capacity,
         100
     );
 }

@@ -23,20 +23,20 @@ use super::values::{format_duration, format_percentage};
 pub(super) const INTAKE: &str = "intake";
 
 /// Renders a routing configuration as the text of a `routing.toml` file.
-pub fn render(plan: &RoutingConfig) -> String {
+pub fn render(config: &RoutingConfig) -> String {
     let mut text = String::new();
-    sections(plan)
+    sections(config)
         .iter()
         .for_each(|section| print(&mut text, section));
     text
 }
 
 /// Returns the sections of the rendered configuration, in file order.
-pub(super) fn sections(plan: &RoutingConfig) -> Vec<RenderedSection> {
+pub(super) fn sections(config: &RoutingConfig) -> Vec<RenderedSection> {
     let mut builder = TomlBuilder(vec![TomlBuilder::new_section("", "")]);
-    builder.text("tenant", plan.tenant.as_str());
-    policy(&mut builder, &plan.policy);
-    for (id, site) in &plan.sites {
+    builder.text("tenant", config.tenant.as_str());
+    policy(&mut builder, &config.policy);
+    for (id, site) in &config.sites {
         builder.header("site", id.as_str());
         builder.text("name", &site.display_name);
         builder.text("time_zone", &site.time_zone);
@@ -47,13 +47,13 @@ pub(super) fn sections(plan: &RoutingConfig) -> Vec<RenderedSection> {
             builder.plain("outsourced_per_hour", count);
         }
     }
-    labels(&mut builder, "skill", &plan.skills);
-    labels(&mut builder, "language", &plan.languages);
-    for (id, plan) in &plan.channels {
+    labels(&mut builder, "skill", &config.skills);
+    labels(&mut builder, "language", &config.languages);
+    for (id, config) in &config.channels {
         builder.header("channel", id.as_str());
-        channel(&mut builder, plan);
+        channel(&mut builder, config);
     }
-    for (id, account) in &plan.channel_accounts {
+    for (id, account) in &config.channel_accounts {
         builder.header("channel_account", id.as_str());
         builder.text("channel", account.channel.as_str());
         builder.text("site", account.site.as_str());
@@ -64,7 +64,7 @@ pub(super) fn sections(plan: &RoutingConfig) -> Vec<RenderedSection> {
             builder.plain("residency", texts(sites));
         }
     }
-    for (id, attribute) in &plan.attributes {
+    for (id, attribute) in &config.attributes {
         builder.header("attribute", id.as_str());
         match attribute {
             AttributeConfig::Listed(values) => builder.plain("values", texts(values.iter())),
@@ -73,23 +73,23 @@ pub(super) fn sections(plan: &RoutingConfig) -> Vec<RenderedSection> {
             }
         }
     }
-    for (id, phrases) in &plan.intents {
+    for (id, phrases) in &config.intents {
         builder.header("intent", id.as_str());
         builder.plain("phrases", texts(phrases.iter()));
     }
-    plan.intake.iter().for_each(|row| rule(&mut builder, row));
-    for (id, hours) in &plan.hours {
+    config.intake.iter().for_each(|row| rule(&mut builder, row));
+    for (id, hours) in &config.hours {
         builder.header("hours", id.as_str());
         builder.text("time_zone", &hours.time_zone);
         builder.plain("open", texts(hours.open.iter()));
     }
-    for (id, plan) in &plan.queues {
+    for (id, config) in &config.queues {
         builder.header("queue", id.as_str());
-        queue(&mut builder, plan);
+        queue(&mut builder, config);
     }
-    for (id, plan) in &plan.agents {
+    for (id, config) in &config.agents {
         builder.header("agent", id.as_str());
-        agent(&mut builder, plan);
+        agent(&mut builder, config);
     }
     builder.0
 }

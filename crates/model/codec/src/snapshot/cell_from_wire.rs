@@ -191,7 +191,7 @@ fn retained_residency(
 }
 
 fn queue(stored: &pb::QueueRecord) -> DecodeResult<QueueRecord> {
-    let plan = required(stored.config.as_ref(), "queue.config")?;
+    let queue_config = required(stored.config.as_ref(), "queue.config")?;
     let mut totals = BTreeMap::new();
     for row in &stored.totals {
         totals.insert(name(&row.site, "totals.site")?, totals_row(row));
@@ -202,8 +202,8 @@ fn queue(stored: &pb::QueueRecord) -> DecodeResult<QueueRecord> {
         expired: second.expired,
     });
     Ok(QueueRecord {
-        name: name(&plan.id, "queue.config.id")?,
-        config: Arc::new(queue_from_wire(plan)?),
+        name: name(&queue_config.id, "queue.config.id")?,
+        config: Arc::new(queue_from_wire(queue_config)?),
         retired: stored.removed,
         totals,
         recent: stored
@@ -424,7 +424,9 @@ pub(super) fn idempotency_record(
         Kind::Customer(_) => Principal::Customer,
         Kind::Agent(agent) => Principal::Agent(name(agent, "principal.agent")?),
         Kind::Bot(_) => Principal::Bot,
-        Kind::Supervisor(staff) => Principal::Supervisor(name(staff, "principal.supervisor")?),
+        Kind::Supervisor(supervisor) => {
+            Principal::Supervisor(name(supervisor, "principal.supervisor")?)
+        }
         Kind::Machine(_) => {
             return Err(CodecError::BadValue {
                 field: "principal",
@@ -519,8 +521,8 @@ mod tests {
 
     #[test]
     fn outsourcer_hourly_usage_round_trips() {
-        let plan = crate::routing_toml::parse(crate::routing_toml::SAMPLE).unwrap();
-        let (name, profile) = plan.agents.into_iter().next().unwrap();
+        let config = crate::routing_toml::parse(crate::routing_toml::SAMPLE).unwrap();
+        let (name, profile) = config.agents.into_iter().next().unwrap();
         let mut record = Agent::new(name, Arc::new(profile));
         record.hourly_usage = vec![
             HandledMinute {

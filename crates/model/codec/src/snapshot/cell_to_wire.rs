@@ -35,7 +35,9 @@ use crate::routing_config::{agent_to_wire, queue_to_wire, residency_to_wire};
 pub(super) fn record(part: &SnapshotRecord) -> pb::CellRecord {
     let body = match part {
         SnapshotRecord::Meta(meta) => Body::Head(head(meta)),
-        SnapshotRecord::RoutingConfig(plan) => Body::RoutingConfig(versioned_routing_config(plan)),
+        SnapshotRecord::RoutingConfig(config) => {
+            Body::RoutingConfig(versioned_routing_config(config))
+        }
         SnapshotRecord::Queue(value) => Body::Queue(queue(value)),
         SnapshotRecord::Agent(value) => Body::Agent(agent(value)),
         SnapshotRecord::EndedOffer(ended) => Body::EndedOffer(ended_offer(ended)),
@@ -112,11 +114,11 @@ fn retained_residency(meta: &Meta) -> Vec<pb::RetainedResidency> {
     let retained_residency =
         meta.retained_residency
             .iter()
-            .flat_map(|(plan, retained_residency)| {
+            .flat_map(|(version, retained_residency)| {
                 retained_residency
                     .iter()
                     .map(|(account, residency)| pb::RetainedResidency {
-                        config_version: plan.0,
+                        config_version: version.0,
                         account: account.to_string(),
                         residency: residency_to_wire(residency),
                     })
@@ -315,7 +317,7 @@ pub(crate) fn idempotency_record(row: &IdempotencyRecord) -> pb::IdempotencyReco
         Principal::Customer => Kind::Customer(pb::PrincipalCustomer {}),
         Principal::Agent(agent) => Kind::Agent(agent.to_string()),
         Principal::Bot => Kind::Bot(pb::PrincipalBot {}),
-        Principal::Supervisor(staff) => Kind::Supervisor(staff.to_string()),
+        Principal::Supervisor(supervisor) => Kind::Supervisor(supervisor.to_string()),
     };
     pb::IdempotencyRecord {
         principal: Some(pb::Principal { kind: Some(who) }),

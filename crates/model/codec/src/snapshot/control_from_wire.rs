@@ -254,7 +254,7 @@ fn routing_config(stored: &pb::ControlRoutingConfig) -> DecodeResult<StoredRouti
         version: RoutingConfigVersion(stored.version),
         wall_ms: stored.wall_ms,
         by: name(&stored.by, "config.by")?,
-        plan: Arc::new(crate::routing_config::routing_config_from_wire(required(
+        config: Arc::new(crate::routing_config::routing_config_from_wire(required(
             stored.config.as_ref(),
             "routing_config.config",
         )?)?),

@@ -57,12 +57,14 @@ pub(super) fn records(state: &ControlState) -> Vec<Record> {
     });
     let placements = state.agent_placements.iter();
     let placements = placements.map(|(agent, value)| Body::AgentPlacement(placement(agent, value)));
-    let plans = state.routing_configs.iter().map(|stored| {
+    let configs = state.routing_configs.iter().map(|stored| {
         Body::RoutingConfig(pb::ControlRoutingConfig {
             version: stored.version.0,
             wall_ms: stored.wall_ms,
             by: stored.by.to_string(),
-            config: Some(crate::routing_config::routing_config_to_wire(&stored.plan)),
+            config: Some(crate::routing_config::routing_config_to_wire(
+                &stored.config,
+            )),
         })
     });
     let layouts = &state.layouts;
@@ -82,7 +84,7 @@ pub(super) fn records(state: &ControlState) -> Vec<Record> {
         .chain(abandoned)
         .chain(buckets)
         .chain(placements)
-        .chain(plans)
+        .chain(configs)
         .chain(layouts)
         .chain(staged)
         .chain(requests);

@@ -230,7 +230,7 @@ fn author(stored: Option<&pb::Principal>) -> DecodeResult<Author> {
         Kind::Customer(_) => Author::Customer,
         Kind::Agent(agent) => Author::Agent(name(agent, "author.agent")?),
         Kind::Bot(_) => Author::Bot,
-        Kind::Supervisor(staff) => Author::Supervisor(name(staff, "author.supervisor")?),
+        Kind::Supervisor(supervisor) => Author::Supervisor(name(supervisor, "author.supervisor")?),
         Kind::Machine(_) => Author::System,
     })
 }

@@ -209,7 +209,7 @@ fn author(author: &Author) -> pb::Principal {
         Author::Customer => Kind::Customer(pb::PrincipalCustomer {}),
         Author::Agent(agent) => Kind::Agent(agent.to_string()),
         Author::Bot => Kind::Bot(pb::PrincipalBot {}),
-        Author::Supervisor(staff) => Kind::Supervisor(staff.to_string()),
+        Author::Supervisor(supervisor) => Kind::Supervisor(supervisor.to_string()),
         Author::System => Kind::Machine(pb::PrincipalMachine {}),
     };
     pb::Principal { kind: Some(who) }

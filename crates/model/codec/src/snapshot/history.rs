@@ -41,7 +41,7 @@ const AGENTS: [&str; 4] = ["li-wei", "wang-fang", "grace-miller", "anna-becker"]
 pub(super) struct History {
     pub(super) cell: Cell,
     applier: HashChainApplier,
-    plan: Arc<RoutingConfig>,
+    config: Arc<RoutingConfig>,
     index: u64,
     now: u64,
 }
@@ -50,16 +50,16 @@ impl History {
     /// Creates a cell with a leader and the sample configuration, extended with a `level` customer
     /// attribute.
     pub(super) fn new() -> Self {
-        let mut plan = crate::routing_toml::parse(crate::routing_toml::SAMPLE)
+        let mut config = crate::routing_toml::parse(crate::routing_toml::SAMPLE)
             .expect("the sample configuration is valid");
         let level = "level".parse().expect("well formed");
         let text = AttributeConfig::Any(AttributeType::Text);
-        plan.attributes.insert(level, text);
+        config.attributes.insert(level, text);
         let cell = Cell::new(CellId(1));
         let mut history = Self {
             cell,
             applier: HashChainApplier::default(),
-            plan: Arc::new(plan),
+            config: Arc::new(config),
             index: 0,
             now: 1_000,
         };
@@ -221,7 +221,7 @@ impl History {
         let version = RoutingConfigVersion(self.index + 1);
         self.apply(Command::ActivateRoutingConfig(VersionedRoutingConfig {
             version,
-            plan: self.plan.clone(),
+            config: self.config.clone(),
         }));
     }
 
@@ -425,10 +425,10 @@ impl History {
 
     fn note(&self, pick: u64) -> Option<Command> {
         let conversation = self.pick_conversation(pick, |_| true)?;
-        let staff = Actor::Supervisor {
+        let supervisor = Actor::Supervisor {
             supervisor: "sue".parse().expect("well formed"),
         };
-        let author = self.owner(&conversation).unwrap_or(staff);
+        let author = self.owner(&conversation).unwrap_or(supervisor);
         let (conversation, body) = (conversation.id, Body::plaintext("a remark"));
         Some(Command::Note(Note {
             conversation,

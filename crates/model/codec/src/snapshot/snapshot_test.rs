@@ -105,15 +105,15 @@ proptest! {
 #[test]
 fn residency_of_removed_account_round_trips() {
     let account = AccountId::new("web-de").unwrap();
-    let mut plan = crate::routing_toml::parse(crate::routing_toml::SAMPLE).unwrap();
+    let mut config = crate::routing_toml::parse(crate::routing_toml::SAMPLE).unwrap();
     let bound = Residency::restricted_to([SiteId::new("fra").unwrap()].into());
-    plan.channel_accounts.get_mut(&account).unwrap().residency = bound;
-    let mut without = plan.clone();
+    config.channel_accounts.get_mut(&account).unwrap().residency = bound;
+    let mut without = config.clone();
     without.channel_accounts.remove(&account);
-    let adopt = |version, plan| {
+    let adopt = |version, config| {
         Command::ActivateRoutingConfig(VersionedRoutingConfig {
             version: RoutingConfigVersion(version),
-            plan: Arc::new(plan),
+            config: Arc::new(config),
         })
     };
     let open = Open::new(
@@ -123,7 +123,7 @@ fn residency_of_removed_account_round_trips() {
         SiteId::new("fra").unwrap(),
     );
     let mut cell = Cell::new(CellId(1));
-    let commands = [adopt(1, plan), Command::Open(open), adopt(2, without)];
+    let commands = [adopt(1, config), Command::Open(open), adopt(2, without)];
     for (command, index) in commands.into_iter().zip(1..) {
         let entry = Entry {
             at: CellTime(0),
@@ -278,7 +278,7 @@ fn found() -> ControlCommand {
         machine_version,
         ..
     } = join("fra-n1", "fra");
-    ControlCommand::Found(BootstrapCluster {
+    ControlCommand::Bootstrap(BootstrapCluster {
         cluster: ClusterId::new("c-1").expect("well formed"),
         cluster_name: "demo".to_owned(),
         profile,
@@ -320,14 +320,14 @@ fn create_cell(control: &ControlStateMachine) -> ControlCommand {
 }
 
 fn apply_routing_config(expected: u32) -> ControlCommand {
-    let mut plan = crate::routing_toml::parse(crate::routing_toml::SAMPLE)
+    let mut config = crate::routing_toml::parse(crate::routing_toml::SAMPLE)
         .expect("the sample configuration is valid");
-    plan.policy.customer_commands_max = expected;
-    ControlCommand::ApplyPlan(ApplyRoutingConfig {
+    config.policy.customer_commands_max = expected;
+    ControlCommand::ApplyRoutingConfig(ApplyRoutingConfig {
         request_id: request(&format!("p{expected}")),
         by: operator(),
         expected: RoutingConfigVersion(u64::from(expected)),
-        plan: std::sync::Arc::new(plan),
+        config: std::sync::Arc::new(config),
     })
 }
 
@@ -437,16 +437,16 @@ fn control() -> ControlStateMachine {
     }
     add_layouts(&mut control);
     (0..3).for_each(|version| apply_command(&mut control, apply_routing_config(version)));
-    let mut parts = control.state().clone();
+    let mut state = control.state().clone();
     let placement = AgentPlacement {
         cell: CellId(1),
         since: LogIndex(7),
     };
-    parts
+    state
         .agent_placements
         .insert("ana".parse().expect("well formed"), placement);
     let left = ["web-cn", "app-cn"].map(|account| account.parse().expect("well formed"));
-    parts.residual_accounts.insert(CellId(1), left.into());
+    state.residual_accounts.insert(CellId(1), left.into());
     for (id, by) in [(2, None), (3, Some(operator()))] {
         let abandoned = AbandonedCell {
             name: format!("fra-c{id}"),
@@ -454,30 +454,30 @@ fn control() -> ControlStateMachine {
             wall_ms: 5,
             by,
         };
-        parts.abandoned_cells.insert(CellId(id), abandoned);
+        state.abandoned_cells.insert(CellId(id), abandoned);
     }
-    with_second_voter(with_lineage(parts))
+    with_second_voter(with_lineage(state))
 }
 
 /// Adds a region (one site's customers) with both cells that owned it before and a cell that is
 /// designated to take it over.
-fn with_lineage(mut parts: ControlState) -> ControlState {
+fn with_lineage(mut state: ControlState) -> ControlState {
     let descent = RegionLineage {
         successor: Some(CellId(1)),
         previous_cells: [CellId(4), CellId(5)].into(),
     };
-    let region = parts.buckets.regions.keys().next().cloned();
+    let region = state.buckets.regions.keys().next().cloned();
     let region = region.expect("there is at least one region");
-    parts.lineages.insert(region, descent);
-    parts
+    state.lineages.insert(region, descent);
+    state
 }
 
 /// Adds a second voter at one site of the cell.
-fn with_second_voter(mut parts: ControlState) -> ControlStateMachine {
+fn with_second_voter(mut state: ControlState) -> ControlStateMachine {
     let site = "iad".parse().expect("well formed");
-    let cell = parts.cells.get_mut(&CellId(1)).expect("the cell exists");
+    let cell = state.cells.get_mut(&CellId(1)).expect("the cell exists");
     cell.secondary_voters.insert(site, NodeId(6));
-    ControlStateMachine::from_state(parts)
+    ControlStateMachine::from_state(state)
 }
 
 #[test]

@@ -13,8 +13,8 @@ const TIME_ZONE_BYTES_MAX: usize = 64;
 /// Maximum number of tags per agent.
 const TAGS_MAX: u64 = 32;
 
-pub(super) fn check(plan: &RoutingConfig, errors: &mut ErrorCollector) {
-    for (id, site) in &plan.sites {
+pub(super) fn check(config: &RoutingConfig, errors: &mut ErrorCollector) {
+    for (id, site) in &config.sites {
         let path = RoutingKeyPath::keys(["site", id.as_str()]);
         errors.require_text(path.key("name"), &site.display_name, (1, LABEL_BYTES_MAX));
         if !has_time_zone_form(&site.time_zone) {
@@ -32,9 +32,9 @@ pub(super) fn check(plan: &RoutingConfig, errors: &mut ErrorCollector) {
             }
         }
     }
-    for (id, agent) in &plan.agents {
+    for (id, agent) in &config.agents {
         check_agent(
-            plan,
+            config,
             &RoutingKeyPath::keys(["agent", id.as_str()]),
             agent,
             errors,
@@ -43,7 +43,7 @@ pub(super) fn check(plan: &RoutingConfig, errors: &mut ErrorCollector) {
 }
 
 fn check_agent(
-    plan: &RoutingConfig,
+    config: &RoutingConfig,
     path: &RoutingKeyPath,
     agent: &AgentProfile,
     errors: &mut ErrorCollector,
@@ -54,23 +54,23 @@ fn check_agent(
     errors.require_known(
         path.key("site"),
         site,
-        plan.sites.keys().map(SiteId::as_str),
+        config.sites.keys().map(SiteId::as_str),
     );
     if let Some(shift) = &agent.shift {
-        let known = plan.hours.keys().map(HoursId::as_str);
+        let known = config.hours.keys().map(HoursId::as_str);
         errors.require_known(path.key("shift"), ("hours", shift.as_str()), known);
     }
     for (skill, level) in &agent.skills {
         let entry_path = path.key("skills").key(skill.as_str());
-        require_skill(plan, (&entry_path, skill, *level), errors);
+        require_skill(config, (&entry_path, skill, *level), errors);
     }
     for (language, level) in &agent.languages {
         let entry_path = path.key("languages").key(language.as_str());
-        require_language(plan, (&entry_path, language, *level), errors);
+        require_language(config, (&entry_path, language, *level), errors);
     }
     for (channel, count) in &agent.count_max {
         let entry_path = path.key("count_max").key(channel.as_str());
-        let known = plan.channels.keys().map(types::ids::ChannelId::as_str);
+        let known = config.channels.keys().map(types::ids::ChannelId::as_str);
         errors.require_known(entry_path.clone(), ("channel", channel.as_str()), known);
         errors.require_range(entry_path, (*count).into(), (0, UNITS_MAX.into()));
     }
@@ -80,18 +80,18 @@ fn check_agent(
     for tag in &agent.tags {
         errors.require_text(tags.clone(), tag, (1, LABEL_BYTES_MAX));
     }
-    check_capacity(plan, path, agent, errors);
+    check_capacity(config, path, agent, errors);
 }
 
 fn check_capacity(
-    plan: &RoutingConfig,
+    config: &RoutingConfig,
     path: &RoutingKeyPath,
     agent: &AgentProfile,
     errors: &mut ErrorCollector,
 ) {
     let path = path.key("capacity");
     errors.require_range(path.clone(), agent.capacity.into(), (1, UNITS_MAX.into()));
-    let costs = plan
+    let costs = config
         .channels
         .iter()
         .filter(|(id, _)| agent.count_max.get(*id) != Some(&0));
@@ -110,24 +110,24 @@ fn check_capacity(
 }
 
 pub(super) fn require_skill(
-    plan: &RoutingConfig,
+    config: &RoutingConfig,
     (path, skill, level): (&RoutingKeyPath, &SkillId, Level),
     errors: &mut ErrorCollector,
 ) {
     errors.require_known(
         path.clone(),
         ("skill", skill.as_str()),
-        plan.skills.keys().map(SkillId::as_str),
+        config.skills.keys().map(SkillId::as_str),
     );
     require_level(path, level, errors);
 }
 
 pub(super) fn require_language(
-    plan: &RoutingConfig,
+    config: &RoutingConfig,
     (path, language, level): (&RoutingKeyPath, &LanguageId, Level),
     errors: &mut ErrorCollector,
 ) {
-    let known = plan.languages.keys().map(LanguageId::as_str);
+    let known = config.languages.keys().map(LanguageId::as_str);
     errors.require_known(path.clone(), ("language", language.as_str()), known);
     require_level(path, level, errors);
 }

@@ -23,13 +23,13 @@ const VALUES_MAX: u64 = 256;
 const RECENT_MS_MAX: u64 = 3_650 * 86_400_000;
 
 pub(super) fn check(
-    plan: &RoutingConfig,
+    config: &RoutingConfig,
     reach: &ReachableQueues<'_>,
     errors: &mut ErrorCollector,
 ) {
-    check_accounts(plan, reach, errors);
+    check_accounts(config, reach, errors);
     let mut names = BTreeSet::new();
-    for (id, attribute) in &plan.attributes {
+    for (id, attribute) in &config.attributes {
         let path = RoutingKeyPath::keys(["attribute", id.as_str()]);
         if !names.insert(normalize_tag(id.as_str())) {
             let message = "this attribute is already declared in another spelling".to_owned();
@@ -37,7 +37,7 @@ pub(super) fn check(
         }
         check_attribute(&path, (id, attribute), errors);
     }
-    check_rules(plan, errors);
+    check_rules(config, errors);
 }
 
 /// Checks that an attribute does not redefine a built-in one and that its listed values are valid
@@ -67,23 +67,27 @@ fn check_attribute(
     }
 }
 
-fn check_accounts(plan: &RoutingConfig, reach: &ReachableQueues<'_>, errors: &mut ErrorCollector) {
-    let queues = || plan.queues.keys().map(QueueId::as_str);
-    for (id, account) in &plan.channel_accounts {
+fn check_accounts(
+    config: &RoutingConfig,
+    reach: &ReachableQueues<'_>,
+    errors: &mut ErrorCollector,
+) {
+    let queues = || config.queues.keys().map(QueueId::as_str);
+    for (id, account) in &config.channel_accounts {
         let path = RoutingKeyPath::keys(["channel_account", id.as_str()]);
         let channel = ("channel", account.channel.as_str());
         errors.require_known(
             path.key("channel"),
             channel,
-            plan.channels.keys().map(ChannelId::as_str),
+            config.channels.keys().map(ChannelId::as_str),
         );
         let site = ("site", account.site.as_str());
         errors.require_known(
             path.key("site"),
             site,
-            plan.sites.keys().map(SiteId::as_str),
+            config.sites.keys().map(SiteId::as_str),
         );
-        if plan.queues.is_empty() {
+        if config.queues.is_empty() {
             errors.add(path.key("queue"), ValidationProblem::NoFallback);
         } else {
             errors.require_known(
@@ -92,33 +96,33 @@ fn check_accounts(plan: &RoutingConfig, reach: &ReachableQueues<'_>, errors: &mu
                 queues(),
             );
         }
-        check_account_boost((plan, reach), &path.key("boost"), account, errors);
+        check_account_boost((config, reach), &path.key("boost"), account, errors);
     }
 }
 
-fn check_rules(plan: &RoutingConfig, errors: &mut ErrorCollector) {
-    let queues = || plan.queues.keys().map(QueueId::as_str);
-    for (at, rule) in plan.intake.iter().enumerate() {
+fn check_rules(config: &RoutingConfig, errors: &mut ErrorCollector) {
+    let queues = || config.queues.keys().map(QueueId::as_str);
+    for (at, rule) in config.intake.iter().enumerate() {
         let path = RoutingKeyPath::keys(["intake"]).index(at);
         errors.require_known(path.key("queue"), ("queue", rule.queue.as_str()), queues());
         if let Some(language) = &rule.language {
-            let known = plan.languages.keys().map(LanguageId::as_str);
+            let known = config.languages.keys().map(LanguageId::as_str);
             errors.require_known(path.key("language"), ("language", language.as_str()), known);
         }
         if let Some(channel) = &rule.channel {
-            let known = plan.channels.keys().map(ChannelId::as_str);
+            let known = config.channels.keys().map(ChannelId::as_str);
             errors.require_known(path.key("channel"), ("channel", channel.as_str()), known);
         }
         for intent in rule.criteria.iter().flat_map(|criteria| &criteria.intents) {
-            let known = plan.intents.keys().map(IntentId::as_str);
+            let known = config.intents.keys().map(IntentId::as_str);
             errors.require_known(path.key("intents"), ("intent", intent.as_str()), known);
         }
-        check_customer_criteria(plan, &path, rule, errors);
+        check_customer_criteria(config, &path, rule, errors);
         if let Some(topic) = &rule.topic {
             errors.require_text(path.key("topic"), topic, (1, LABEL_BYTES_MAX));
         }
-        check_rule_boost(plan, &path.key("boost"), rule, errors);
-        if let Some(by) = plan.intake[..at]
+        check_rule_boost(config, &path.key("boost"), rule, errors);
+        if let Some(by) = config.intake[..at]
             .iter()
             .position(|earlier| shadows(earlier, rule))
         {
@@ -129,7 +133,7 @@ fn check_rules(plan: &RoutingConfig, errors: &mut ErrorCollector) {
 
 /// Checks that a rule's conditions on the customer can be satisfied.
 fn check_customer_criteria(
-    plan: &RoutingConfig,
+    config: &RoutingConfig,
     path: &RoutingKeyPath,
     rule: &IntakeRule,
     errors: &mut ErrorCollector,
@@ -139,10 +143,10 @@ fn check_customer_criteria(
     };
     for (name, values) in &criteria.attributes {
         let path = path.key("attributes").key(name);
-        check_attribute_values(plan, &path, (name, values), errors);
+        check_attribute_values(config, &path, (name, values), errors);
     }
     if let Some(condition) = &criteria.condition {
-        check_condition(plan, &path.key("when"), condition, errors);
+        check_condition(config, &path.key("when"), condition, errors);
     }
     if let Some(recent) = &criteria.recent {
         let path = path.key("recent");
@@ -155,15 +159,15 @@ fn check_customer_criteria(
 
 /// Checks that an attribute in a rule is declared and can have each of the given values.
 fn check_attribute_values(
-    plan: &RoutingConfig,
+    config: &RoutingConfig,
     path: &RoutingKeyPath,
     (name, values): (&str, &[String]),
     errors: &mut ErrorCollector,
 ) {
-    let declared = plan.attributes.iter().find(|(id, _)| id.as_str() == name);
+    let declared = config.attributes.iter().find(|(id, _)| id.as_str() == name);
     let is_built_in = BUILT_IN_ATTRIBUTES.contains(&name);
     if declared.is_none() && !is_built_in {
-        let known = plan.attributes.keys().map(AttributeId::as_str);
+        let known = config.attributes.keys().map(AttributeId::as_str);
         let known = known.chain(BUILT_IN_ATTRIBUTES);
         errors.require_known(path.clone(), ("attribute", name), known);
         return;
@@ -171,7 +175,7 @@ fn check_attribute_values(
     for value in values {
         match declared {
             _ if is_built_in => {
-                let known = plan.sites.keys().map(SiteId::as_str);
+                let known = config.sites.keys().map(SiteId::as_str);
                 errors.require_known(path.clone(), ("site", value), known);
             }
             Some((_, AttributeConfig::Listed(listed))) => {
@@ -199,7 +203,7 @@ fn check_attribute_values(
 /// Checks that a condition uses only defined names and possible values. Otherwise it would silently
 /// evaluate to false.
 fn check_condition(
-    plan: &RoutingConfig,
+    config: &RoutingConfig,
     path: &RoutingKeyPath,
     condition: &Expression<ContactAttribute>,
     errors: &mut ErrorCollector,
@@ -213,21 +217,21 @@ fn check_condition(
         let path = path.byte(at.start);
         match (&attribute, text.as_deref()) {
             (ContactAttribute::Language, Some(language)) => {
-                let known = plan.languages.keys().map(LanguageId::as_str);
+                let known = config.languages.keys().map(LanguageId::as_str);
                 errors.require_known(path, ("language", language), known);
             }
             (ContactAttribute::Channel, Some(channel)) => {
-                let known = plan.channels.keys().map(ChannelId::as_str);
+                let known = config.channels.keys().map(ChannelId::as_str);
                 errors.require_known(path, ("channel", channel), known);
             }
             (ContactAttribute::Region | ContactAttribute::Site, Some(site)) => {
-                let known = plan.sites.keys().map(SiteId::as_str);
+                let known = config.sites.keys().map(SiteId::as_str);
                 errors.require_known(path, ("site", site), known);
             }
             (ContactAttribute::Customer(name) | ContactAttribute::Number(name), None) => {
-                check_declared(plan, path, (&attribute, name), errors);
+                check_declared(config, path, (&attribute, name), errors);
             }
-            (ContactAttribute::Customer(name), Some(value)) => match plan.attributes.get(name) {
+            (ContactAttribute::Customer(name), Some(value)) => match config.attributes.get(name) {
                 Some(AttributeConfig::Listed(listed)) => {
                     let known = listed.iter().map(String::as_str);
                     errors.require_known(path, ("value", value), known);
@@ -244,13 +248,13 @@ fn check_condition(
 
 /// Checks that an attribute in a condition is declared and is used according to its type.
 fn check_declared(
-    plan: &RoutingConfig,
+    config: &RoutingConfig,
     path: RoutingKeyPath,
     (usage, name): (&ContactAttribute, &AttributeId),
     errors: &mut ErrorCollector,
 ) {
-    let Some(declared) = plan.attributes.get(name) else {
-        let known = plan.attributes.keys().map(AttributeId::as_str);
+    let Some(declared) = config.attributes.get(name) else {
+        let known = config.attributes.keys().map(AttributeId::as_str);
         errors.require_known(path, ("attribute", name.as_str()), known);
         return;
     };
@@ -270,13 +274,13 @@ fn check_declared(
 /// Checks that an intake rule's boost (head start in the queue) has an effect in its queue. An
 /// unknown queue is reported separately.
 fn check_rule_boost(
-    plan: &RoutingConfig,
+    config: &RoutingConfig,
     path: &RoutingKeyPath,
     rule: &IntakeRule,
     errors: &mut ErrorCollector,
 ) {
     errors.require_ms(path.clone(), rule.boost_ms, (0, BOOST_MS_MAX));
-    let refused = plan
+    let refused = config
         .queues
         .get(&rule.queue)
         .is_some_and(|queue| queue.boost_max_ms == 0);
@@ -289,7 +293,7 @@ fn check_rule_boost(
 /// Checks that a channel account's boost (head start in the queue) has an effect in at least one
 /// queue that the account routes to.
 fn check_account_boost(
-    (plan, reach): (&RoutingConfig, &ReachableQueues<'_>),
+    (config, reach): (&RoutingConfig, &ReachableQueues<'_>),
     path: &RoutingKeyPath,
     account: &ChannelAccountConfig,
     errors: &mut ErrorCollector,
@@ -297,7 +301,7 @@ fn check_account_boost(
     errors.require_ms(path.clone(), account.boost_ms, (0, BOOST_MS_MAX));
     let reached = reach.queues(account).into_iter();
     let allowed = reached
-        .filter_map(|queue| plan.queues.get(queue))
+        .filter_map(|queue| config.queues.get(queue))
         .map(|queue| queue.boost_max_ms)
         .max();
     if account.boost_ms > 0 && allowed == Some(0) {

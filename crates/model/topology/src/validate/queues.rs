@@ -19,17 +19,17 @@ use types::routing_config::{
 };
 
 pub(super) fn check(
-    plan: &RoutingConfig,
+    config: &RoutingConfig,
     reach: &ReachableQueues<'_>,
     errors: &mut ErrorCollector,
 ) {
-    for (id, queue) in &plan.queues {
+    for (id, queue) in &config.queues {
         let path = RoutingKeyPath::keys(["queue", id.as_str()]);
-        requirements::check(plan, &path, queue, errors);
-        requirements::check_costs(plan, &path, queue, errors);
+        requirements::check(config, &path, queue, errors);
+        requirements::check_costs(config, &path, queue, errors);
         check_numbers(&path, queue, errors);
         if let Some(hours) = &queue.hours {
-            let known = plan.hours.keys().map(HoursId::as_str);
+            let known = config.hours.keys().map(HoursId::as_str);
             errors.require_known(path.key("hours"), ("hours", hours.as_str()), known);
         }
         if queue.weights != StrategyWeights::default() && queue.strategy != Strategy::Weighted {
@@ -38,7 +38,7 @@ pub(super) fn check(
         for (site, ms) in &queue.local_wait_by_site_ms {
             let path = path.key("local_wait_by_site").key(site.as_str());
             errors.require_ms(path.clone(), *ms, (0, TIMER_MS_MAX));
-            let known = plan.sites.keys().map(SiteId::as_str);
+            let known = config.sites.keys().map(SiteId::as_str);
             errors.require_known(path, ("site", site.as_str()), known);
         }
         check_timers(&path.key("timers"), &queue.timers, errors);
@@ -46,9 +46,9 @@ pub(super) fn check(
             check_sticky(&path.key("sticky"), sticky, errors);
         }
         check_texts(&path.key("texts"), queue, errors);
-        check_staffing((plan, reach), (&path, id, queue), errors);
+        check_staffing((config, reach), (&path, id, queue), errors);
     }
-    check_classes(plan, errors);
+    check_classes(config, errors);
 }
 
 fn check_numbers(path: &RoutingKeyPath, queue: &QueueConfig, errors: &mut ErrorCollector) {
@@ -95,23 +95,23 @@ fn check_texts(path: &RoutingKeyPath, queue: &QueueConfig, errors: &mut ErrorCol
 }
 
 fn check_staffing(
-    (plan, reach): (&RoutingConfig, &ReachableQueues<'_>),
+    (config, reach): (&RoutingConfig, &ReachableQueues<'_>),
     (path, id, queue): (&RoutingKeyPath, &QueueId, &QueueConfig),
     errors: &mut ErrorCollector,
 ) {
-    let eligible: Vec<&AgentProfile> = plan
+    let eligible: Vec<&AgentProfile> = config
         .agents
         .values()
         .filter(|agent| queue.is_eligible(agent))
         .collect();
     if eligible.is_empty() {
-        let nearest = requirements::nearest_agent(plan, queue);
+        let nearest = requirements::nearest_agent(config, queue);
         errors.add(path.clone(), ValidationProblem::NoEligibleAgent { nearest });
         return;
     }
-    requirements::check_catch_all(plan, path, queue, errors);
-    for channel in channels_reaching((plan, reach), id) {
-        let Some(kind) = plan.channels.get(channel) else {
+    requirements::check_catch_all(config, path, queue, errors);
+    for channel in channels_reaching((config, reach), id) {
+        let Some(kind) = config.channels.get(channel) else {
             continue;
         };
         let can_hold = |agent: &&AgentProfile| {
@@ -130,16 +130,16 @@ fn check_staffing(
 
 /// Returns the channels whose conversations can be routed to `queue`.
 fn channels_reaching<'a>(
-    (plan, reach): (&'a RoutingConfig, &ReachableQueues<'_>),
+    (config, reach): (&'a RoutingConfig, &ReachableQueues<'_>),
     queue: &QueueId,
 ) -> BTreeSet<&'a ChannelId> {
-    let accounts = plan.channel_accounts.values();
+    let accounts = config.channel_accounts.values();
     let reaching = accounts.filter(|account| reach.queues(account).contains(queue));
     reaching.map(|account| &account.channel).collect()
 }
 
-fn check_classes(plan: &RoutingConfig, errors: &mut ErrorCollector) {
-    let sets = plan.queues.values().flat_map(|queue| {
+fn check_classes(config: &RoutingConfig, errors: &mut ErrorCollector) {
+    let sets = config.queues.values().flat_map(|queue| {
         let steps = queue.overflow.iter().map(|step| &step.requires);
         let sets = [&queue.requires].into_iter().chain(steps);
         sets.map(|requires| {
@@ -152,12 +152,12 @@ fn check_classes(plan: &RoutingConfig, errors: &mut ErrorCollector) {
         })
     });
     let sets = sets.collect::<BTreeSet<_>>().len();
-    let accounts = plan.channel_accounts.values();
+    let accounts = config.channel_accounts.values();
     let bound = accounts.filter(|account| !account.residency.is_anywhere());
     let bound: BTreeSet<_> = bound
         .map(|account| (&account.channel, &account.residency))
         .collect();
-    let channels = plan.channels.len() + bound.len();
+    let channels = config.channels.len() + bound.len();
     let classes = sets.saturating_mul(channels);
     if classes > CLASSES_MAX {
         let problem = ValidationProblem::TooManyClasses {

@@ -26,13 +26,13 @@ struct IntakeRoutes<'p> {
 }
 
 impl<'p> ReachableQueues<'p> {
-    pub(super) fn new(plan: &'p RoutingConfig) -> Self {
+    pub(super) fn new(config: &'p RoutingConfig) -> Self {
         let mut routes = BTreeMap::new();
-        for account in plan.channel_accounts.values() {
+        for account in config.channel_accounts.values() {
             let from = (&account.channel, &account.site);
             routes
                 .entry(from)
-                .or_insert_with(|| IntakeRoutes::new(plan, from));
+                .or_insert_with(|| IntakeRoutes::new(config, from));
         }
         Self(routes)
     }
@@ -53,10 +53,10 @@ impl<'p> ReachableQueues<'p> {
 }
 
 impl<'p> IntakeRoutes<'p> {
-    fn new(plan: &'p RoutingConfig, from: (&ChannelId, &SiteId)) -> Self {
+    fn new(config: &'p RoutingConfig, from: (&ChannelId, &SiteId)) -> Self {
         let mut queues = BTreeSet::new();
         let mut before: Vec<IntakeRule> = Vec::new();
-        for rule in &plan.intake {
+        for rule in &config.intake {
             let Some(rest) = remaining_criteria(rule, from) else {
                 continue;
             };

@@ -22,18 +22,18 @@ const STEPS_MAX: u64 = 8;
 const SUGGESTED_CATCH_ALL_MS: u64 = 600_000;
 
 pub(super) fn check(
-    plan: &RoutingConfig,
+    config: &RoutingConfig,
     path: &RoutingKeyPath,
     queue: &QueueConfig,
     errors: &mut ErrorCollector,
 ) {
-    check_all(plan, path, (&queue.requires, &[]), errors);
+    check_all(config, path, (&queue.requires, &[]), errors);
     let steps = path.key("overflow");
     errors.require_range(steps.clone(), queue.overflow.len() as u64, (0, STEPS_MAX));
     let mut before = (0, &queue.requires);
     for (at, step) in queue.overflow.iter().enumerate() {
         let path = steps.index(at);
-        check_all(plan, &path, (&step.requires, before.1), errors);
+        check_all(config, &path, (&step.requires, before.1), errors);
         check_step(&path, before, step, errors);
         before = (step.after_ms, &step.requires);
     }
@@ -43,7 +43,7 @@ pub(super) fn check(
 /// no conversation waits indefinitely. Language requirements may remain, because an agent cannot
 /// help a customer without understanding them.
 pub(super) fn check_catch_all(
-    plan: &RoutingConfig,
+    config: &RoutingConfig,
     path: &RoutingKeyPath,
     queue: &QueueConfig,
     errors: &mut ErrorCollector,
@@ -52,7 +52,7 @@ pub(super) fn check_catch_all(
     let languages = last
         .iter()
         .filter(|one| matches!(one, Requirement::Language(..)));
-    let mut frontline = plan.agents.iter().filter(|(_, agent)| {
+    let mut frontline = config.agents.iter().filter(|(_, agent)| {
         agent.pool == Pool::Frontline && languages.clone().all(|one| one.is_met_by(agent))
     });
     let Some((id, agent)) = frontline.find(|(_, agent)| !queue.is_eligible(agent)) else {
@@ -110,13 +110,13 @@ fn check_step(
 /// Validates requirements, skipping those in `before`, which were validated where they first
 /// appear.
 fn check_all(
-    plan: &RoutingConfig,
+    config: &RoutingConfig,
     path: &RoutingKeyPath,
     (requires, before): (&[Requirement], &[Requirement]),
     errors: &mut ErrorCollector,
 ) {
     for requirement in requires.iter().filter(|one| !before.contains(one)) {
-        check_one(plan, path, requirement, errors);
+        check_one(config, path, requirement, errors);
     }
     let sorted = requires
         .windows(2)
@@ -127,7 +127,7 @@ fn check_all(
 }
 
 fn check_one(
-    plan: &RoutingConfig,
+    config: &RoutingConfig,
     path: &RoutingKeyPath,
     requirement: &Requirement,
     errors: &mut ErrorCollector,
@@ -135,14 +135,14 @@ fn check_one(
     match requirement {
         Requirement::Skill(skill, level) => {
             let entry_path = path.key("skills").key(skill.as_str());
-            require_skill(plan, (&entry_path, skill, *level), errors);
+            require_skill(config, (&entry_path, skill, *level), errors);
         }
         Requirement::Language(language, level) => {
             let entry_path = path.key("languages").key(language.as_str());
-            require_language(plan, (&entry_path, language, *level), errors);
+            require_language(config, (&entry_path, language, *level), errors);
         }
         Requirement::Sites(sites) => {
-            let known = plan.sites.keys().map(SiteId::as_str);
+            let known = config.sites.keys().map(SiteId::as_str);
             for site in sites {
                 let site = ("site", site.as_str());
                 errors.require_known(path.key("sites"), site, known.clone());
@@ -153,7 +153,7 @@ fn check_one(
         }
         Requirement::Pools(_) => {}
         Requirement::Condition(condition) => {
-            check_condition(plan, &path.key("agents"), condition, errors);
+            check_condition(config, &path.key("agents"), condition, errors);
         }
     }
 }
@@ -161,7 +161,7 @@ fn check_one(
 /// Validates the conditions and durations of a queue's agent costs: the penalties, expressed as
 /// waiting time, for using certain agents of other cells.
 pub(super) fn check_costs(
-    plan: &RoutingConfig,
+    config: &RoutingConfig,
     path: &RoutingKeyPath,
     queue: &QueueConfig,
     errors: &mut ErrorCollector,
@@ -171,14 +171,14 @@ pub(super) fn check_costs(
     errors.require_range(path.clone(), count, (0, COSTS_MAX as u64));
     for (at, cost) in queue.costs.iter().enumerate() {
         let path = path.index(at);
-        check_condition(plan, &path.key("agents"), &cost.agents, errors);
+        check_condition(config, &path.key("agents"), &cost.agents, errors);
         errors.require_ms(path.key("wait"), cost.ms, (0, TIMER_MS_MAX));
     }
 }
 
 /// Checks that a condition uses only defined names. Otherwise it would silently evaluate to false.
 fn check_condition(
-    plan: &RoutingConfig,
+    config: &RoutingConfig,
     path: &RoutingKeyPath,
     condition: &Expression<AgentAttribute>,
     errors: &mut ErrorCollector,
@@ -192,13 +192,13 @@ fn check_condition(
         let (path, text) = (&path.byte(at.start), text.as_deref());
         match (&attribute, text) {
             (AgentAttribute::Skill(skill), None) => {
-                require_skill(plan, (path, skill, Level(1)), errors);
+                require_skill(config, (path, skill, Level(1)), errors);
             }
             (AgentAttribute::Language(language), None) => {
-                require_language(plan, (path, language, Level(1)), errors);
+                require_language(config, (path, language, Level(1)), errors);
             }
             (AgentAttribute::Site, Some(site)) => {
-                let known = plan.sites.keys().map(SiteId::as_str);
+                let known = config.sites.keys().map(SiteId::as_str);
                 errors.require_known(path.clone(), ("site", site), known);
             }
             (AgentAttribute::Pool, Some(pool)) => {
@@ -206,11 +206,11 @@ fn check_condition(
                 errors.require_known(path.clone(), ("pool", pool), known);
             }
             (AgentAttribute::Team, Some(team)) => {
-                let known = plan.agents.values().map(|agent| agent.team.as_str());
+                let known = config.agents.values().map(|agent| agent.team.as_str());
                 errors.require_known(path.clone(), ("team", team), known);
             }
             (AgentAttribute::Tags, Some(tag)) => {
-                let known = plan.agents.values().flat_map(|agent| &agent.tags);
+                let known = config.agents.values().flat_map(|agent| &agent.tags);
                 let known: BTreeSet<&str> = known.map(String::as_str).collect();
                 errors.require_known(path.clone(), ("tag", tag), known.iter().copied());
             }
@@ -221,7 +221,7 @@ fn check_condition(
 
 /// Describes the agent who comes closest to meeting the queue's requirements, as a hint for the
 /// smallest fix.
-pub(super) fn nearest_agent(plan: &RoutingConfig, queue: &QueueConfig) -> String {
+pub(super) fn nearest_agent(config: &RoutingConfig, queue: &QueueConfig) -> String {
     let unmet = |agent: &AgentProfile| -> Vec<&Requirement> {
         let requires = queue.final_requirements().iter();
         requires.filter(|one| !one.is_met_by(agent)).collect()
@@ -232,7 +232,7 @@ pub(super) fn nearest_agent(plan: &RoutingConfig, queue: &QueueConfig) -> String
             .map(|one| u32::from(levels_short(agent, one)))
             .sum()
     };
-    let candidates = plan
+    let candidates = config
         .agents
         .iter()
         .map(|(id, agent)| (id, agent, unmet(agent)));

@@ -13,17 +13,17 @@ use types::ids::SiteId;
 use types::routing_config::{ChannelAccountConfig, Residency, RoutingConfig};
 
 pub(super) fn check(
-    plan: &RoutingConfig,
+    config: &RoutingConfig,
     reach: &ReachableQueues<'_>,
     errors: &mut ErrorCollector,
 ) {
     let mut common = BTreeMap::<&SiteId, Residency>::new();
-    for (id, account) in &plan.channel_accounts {
+    for (id, account) in &config.channel_accounts {
         if account.residency.is_anywhere() {
             continue;
         }
         let path = RoutingKeyPath::keys(["channel_account", id.as_str(), "residency"]);
-        check_account((plan, reach), &path, account, errors);
+        check_account((config, reach), &path, account, errors);
         // All channel accounts of a site share one cell.
         let common = common.entry(&account.site).or_default();
         let before = common.clone();
@@ -41,14 +41,14 @@ pub(super) fn check(
 }
 
 fn check_account(
-    (plan, reach): (&RoutingConfig, &ReachableQueues<'_>),
+    (config, reach): (&RoutingConfig, &ReachableQueues<'_>),
     path: &RoutingKeyPath,
     account: &ChannelAccountConfig,
     errors: &mut ErrorCollector,
 ) {
     let residency = &account.residency;
     for site in residency.sites() {
-        let known = plan.sites.keys().map(SiteId::as_str);
+        let known = config.sites.keys().map(SiteId::as_str);
         errors.require_known(path.clone(), ("site", site.as_str()), known);
     }
     let (count, least) = (residency.sites().count(), VOTING_SITES_MIN);
@@ -64,10 +64,10 @@ fn check_account(
         );
     }
     for queue in reach.queues(account) {
-        let Some(rules) = plan.queues.get(queue) else {
+        let Some(rules) = config.queues.get(queue) else {
             continue;
         };
-        let mut eligible = plan
+        let mut eligible = config
             .agents
             .values()
             .filter(|agent| rules.is_eligible(agent));

@@ -15,9 +15,9 @@ const LOGIN_RAMP_UP_MS_MAX: u64 = 10 * 60 * 1_000;
 /// Maximum look-back window for last-agent (sticky) routing: one year.
 const STICKY_WITHIN_MS_MAX: u64 = 366 * 24 * 3_600 * 1_000;
 
-pub(super) fn check_policy(plan: &RoutingConfig, errors: &mut ErrorCollector) {
+pub(super) fn check_policy(config: &RoutingConfig, errors: &mut ErrorCollector) {
     let path = RoutingKeyPath::keys(["policy"]);
-    let policy = &plan.policy;
+    let policy = &config.policy;
     let mut timer = TimerValidator {
         path: &path,
         errors,
@@ -75,8 +75,8 @@ pub(super) fn check_policy(plan: &RoutingConfig, errors: &mut ErrorCollector) {
     );
 }
 
-pub(super) fn check_channels(plan: &RoutingConfig, errors: &mut ErrorCollector) {
-    for (id, channel) in &plan.channels {
+pub(super) fn check_channels(config: &RoutingConfig, errors: &mut ErrorCollector) {
+    for (id, channel) in &config.channels {
         let path = RoutingKeyPath::keys(["channel", id.as_str()]);
         errors.require_range(path.key("cost"), channel.cost.into(), (1, UNITS_MAX.into()));
         if let Some(count) = channel.count_max {

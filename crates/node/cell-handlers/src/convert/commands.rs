@@ -89,9 +89,9 @@ pub fn open(request: OpenRequest, site: &str) -> Result<Open, Refusal> {
 }
 
 /// Rewrites the attributes of `open` in the spelling that the routing configuration declares.
-pub fn normalize_attributes(open: &mut Open, plan: &RoutingConfig) {
+pub fn normalize_attributes(open: &mut Open, config: &RoutingConfig) {
     for attribute in &mut open.attributes {
-        plan.normalize_attribute(attribute);
+        config.normalize_attribute(attribute);
     }
 }
 

@@ -107,10 +107,10 @@ impl AuthorCache {
                 kind: Kind::Bot.into(),
                 ..Author::default()
             },
-            By::Supervisor(staff) => Author {
+            By::Supervisor(supervisor) => Author {
                 kind: Kind::Supervisor.into(),
-                name: staff.to_string(),
-                display_name: staff.to_string(),
+                name: supervisor.to_string(),
+                display_name: supervisor.to_string(),
             },
             By::System => Author {
                 kind: Kind::System.into(),

@@ -62,7 +62,7 @@ fn names(state: &State, agent: &Agent, by: ReportDimension) -> Vec<String> {
             let queues = state
                 .routing_config()
                 .into_iter()
-                .flat_map(|plan| &plan.queues);
+                .flat_map(|config| &config.queues);
             let served = queues.filter(|(_, rules)| rules.is_eligible(&agent.profile));
             served.map(|(queue, _)| queue.to_string()).collect()
         }

@@ -174,7 +174,7 @@ fn author(by: &By) -> Author {
         By::Customer => of(Kind::Customer, String::new()),
         By::Agent(agent) => of(Kind::Agent, agent.to_string()),
         By::Bot => of(Kind::Bot, String::new()),
-        By::Supervisor(staff) => of(Kind::Supervisor, staff.to_string()),
+        By::Supervisor(supervisor) => of(Kind::Supervisor, supervisor.to_string()),
         By::System => of(Kind::System, String::new()),
     }
 }

@@ -43,7 +43,7 @@ fn queue_stats(
     view: acd::views::QueueView,
 ) -> Option<QueueView> {
     let name = &view.queue;
-    let plan = &state.queue(name)?.config;
+    let queue_config = &state.queue(name)?.config;
     let gauges = view
         .gauges
         .values()
@@ -72,13 +72,13 @@ fn queue_stats(
         abandoned_in_threshold: totals.abandoned_in,
         abandoned_short: totals.abandoned_short,
         closed: totals.handled,
-        service_level: Some(service_level(&totals, &plan.service_level)),
+        service_level: Some(service_level(&totals, &queue_config.service_level)),
         wait_ms_mean: mean(totals.answer_wait_ms, totals.answered),
         first_response_ms_mean: mean(totals.first_response_ms, totals.first_responses),
         first_responses: totals.first_responses,
         handle_ms_mean: mean(totals.handle_ms, totals.worked_on()),
         handle_count: totals.worked_on(),
-        priority: priority_name(plan.priority).to_owned(),
+        priority: priority_name(queue_config.priority).to_owned(),
         paused_by_config: view.paused_by_config,
         supervisor_override: view.supervisor_override.map(|steered| QueueOverride {
             paused: steered.paused,
@@ -89,7 +89,7 @@ fn queue_stats(
         }),
         staffing: Some(staffing(view.staffing)),
         estimated_wait,
-        recent: Some(recent(&sum(&view.recent), &plan.service_level)),
+        recent: Some(recent(&sum(&view.recent), &queue_config.service_level)),
         offer_expiry_spike_ms: view.spike_since.map(|since| state.now().since_ms(since)),
         // Filled in by the caller, which has a wall clock.
         out_of_hours: false,
@@ -167,7 +167,7 @@ pub fn merge_queues(cells: impl IntoIterator<Item = Vec<QueueView>>) -> Vec<Queu
     let mut queues: BTreeMap<String, QueueView> = BTreeMap::new();
     for view in cells.into_iter().flatten() {
         match queues.entry(view.queue.clone()) {
-            Entry::Vacant(place) => drop(place.insert(view)),
+            Entry::Vacant(slot) => drop(slot.insert(view)),
             Entry::Occupied(mut sum) => add_queue(sum.get_mut(), &view),
         }
     }
@@ -329,10 +329,10 @@ pub fn merge_report(cells: impl IntoIterator<Item = Vec<ReportRow>>) -> Vec<Repo
 
 /// Sets the service level of each queue row in a report, using the queue's configured threshold and
 /// definition.
-pub fn set_service_levels(rows: &mut [ReportRow], plan: Option<&VersionedRoutingConfig>) {
+pub fn set_service_levels(rows: &mut [ReportRow], config: Option<&VersionedRoutingConfig>) {
     for row in rows {
         let queue = QueueId::new(&row.name).ok();
-        let rules = queue.and_then(|queue| plan?.plan.queues.get(&queue));
+        let rules = queue.and_then(|queue| config?.config.queues.get(&queue));
         row.service_level = rules.map(|rules| past_service_level(row, &rules.service_level));
     }
 }
@@ -460,7 +460,7 @@ fn site_totals(state: StateAt<'_>, views: &[QueueView]) -> BTreeMap<SiteId, (Sit
     let known = state
         .routing_config()
         .into_iter()
-        .flat_map(|plan| plan.sites.keys());
+        .flat_map(|config| config.sites.keys());
     for site in known {
         sites.entry(site.clone()).or_default();
     }

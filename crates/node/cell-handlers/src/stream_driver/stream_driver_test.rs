@@ -51,7 +51,7 @@ impl StreamHandler for CountingHandler {
     fn on_request(
         &mut self,
         _message: forward_stream_request::Request,
-        _acts: &mut InFlightActions<()>,
+        _actions: &mut InFlightActions<()>,
         _out: &mut Outbox,
     ) {
         self.asked += 1;
@@ -117,8 +117,8 @@ async fn driver(
     ups: impl Stream<Item = StreamRequest> + Unpin + Send + 'static,
 ) -> StreamDriver<CountingHandler> {
     let node = TestCell::start().await;
-    let acts = InFlightActions::new(node.leader.handle.clone());
-    let mut driver = StreamDriver::new(handler, acts, [welcome()], Box::pin(Client(ups)));
+    let actions = InFlightActions::new(node.leader.handle.clone());
+    let mut driver = StreamDriver::new(handler, actions, [welcome()], Box::pin(Client(ups)));
     assert!(matches!(
         driver.next().await,
         Some(StreamResponse::Message(_))

@@ -18,9 +18,9 @@ use crate::errors::field_invalid;
 use crate::limits;
 
 /// Validates the fields that every supervisor action has: request ID, supervisor and reason.
-fn common_fields(id: &str, staff: &str, reason: &str) -> Result<(), Refusal> {
+fn common_fields(id: &str, supervisor: &str, reason: &str) -> Result<(), Refusal> {
     request_id(id)?;
-    name("supervisor", staff)?;
+    name("supervisor", supervisor)?;
     audit_reason(reason)
 }
 

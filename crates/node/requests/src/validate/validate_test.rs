@@ -164,7 +164,7 @@ fn supervisor_action_requires_supervisor_name() {
     );
 }
 
-macro_rules! act {
+macro_rules! action {
     ($name:literal, $check:path, $reason:ident, $request:ident { $($field:ident: $value:expr),* }) => {
         ($name, $check(&$request {
             request_id: "r1".into(),
@@ -187,7 +187,7 @@ fn conversation_actions(reason: &str) -> [NamedResult; 5] {
     let id = || "c1-7".to_owned();
     let to = Some(Target::ToAgent("ana".into()));
     [
-        act!(
+        action!(
             "end",
             supervisor::end,
             reason,
@@ -195,7 +195,7 @@ fn conversation_actions(reason: &str) -> [NamedResult; 5] {
                 conversation_id: id()
             }
         ),
-        act!(
+        action!(
             "transfer",
             supervisor::transfer,
             reason,
@@ -205,7 +205,7 @@ fn conversation_actions(reason: &str) -> [NamedResult; 5] {
                 wait: false
             }
         ),
-        act!(
+        action!(
             "requeue",
             supervisor::requeue,
             reason,
@@ -213,7 +213,7 @@ fn conversation_actions(reason: &str) -> [NamedResult; 5] {
                 conversation_id: id()
             }
         ),
-        act!(
+        action!(
             "assign",
             supervisor::assign,
             reason,
@@ -223,7 +223,7 @@ fn conversation_actions(reason: &str) -> [NamedResult; 5] {
                 wait: false
             }
         ),
-        act!(
+        action!(
             "release",
             supervisor::unquarantine,
             reason,
@@ -241,7 +241,7 @@ fn other_actions(reason: &str) -> [NamedResult; 6] {
         Some(AgentStatus { ready, reason })
     };
     [
-        act!(
+        action!(
             "set not ready",
             supervisor::set_agent_status,
             reason,
@@ -250,7 +250,7 @@ fn other_actions(reason: &str) -> [NamedResult; 6] {
                 status: intent(false)
             }
         ),
-        act!(
+        action!(
             "set ready",
             supervisor::set_agent_status,
             reason,
@@ -259,7 +259,7 @@ fn other_actions(reason: &str) -> [NamedResult; 6] {
                 status: intent(true)
             }
         ),
-        act!(
+        action!(
             "reassign agent",
             supervisor::reassign_agent,
             reason,
@@ -270,7 +270,7 @@ fn other_actions(reason: &str) -> [NamedResult; 6] {
                 skills: [("refunds".to_owned(), 5)].into()
             }
         ),
-        act!(
+        action!(
             "pause",
             supervisor::pause,
             reason,
@@ -278,7 +278,7 @@ fn other_actions(reason: &str) -> [NamedResult; 6] {
                 queue: "sales".into()
             }
         ),
-        act!(
+        action!(
             "resume",
             supervisor::resume,
             reason,

@@ -29,14 +29,14 @@ fn opening(customer: &str, id: &str, text: &str) -> OpenRequest {
 }
 
 fn texts(spool_store: &SpoolStore) -> Vec<Vec<String>> {
-    let text = |(_, kept): &(u64, Arc<SpoolRecord>)| match kept.message.clone() {
+    let text = |(_, record): &(u64, Arc<SpoolRecord>)| match record.message.clone() {
         Some(message) => message.text,
-        None => kept.open.clone().unwrap().text,
+        None => record.open.clone().unwrap().text,
     };
     let customers = spool_store.by_customer();
     customers
         .iter()
-        .map(|kept| kept.iter().map(text).collect())
+        .map(|record| record.iter().map(text).collect())
         .collect()
 }
 
@@ -46,8 +46,8 @@ async fn messages_survive_a_restart_in_order_until_removed() {
     let dir = Path::new("/data");
     let spool_store = SpoolStore::open(&env, dir).await.unwrap();
     for (conversation, id) in [("b", "1"), ("a", "2"), ("b", "3"), ("b", "1")] {
-        let kept = message(conversation, id, &format!("{conversation}{id}"));
-        spool_store.insert(kept).await.unwrap();
+        let record = message(conversation, id, &format!("{conversation}{id}"));
+        spool_store.insert(record).await.unwrap();
     }
     assert_eq!(
         spool_store.pending_count(),
@@ -95,10 +95,10 @@ async fn message_resent_with_another_device_id_is_deduplicated() {
     let env = memory::env(8);
     let spool_store = SpoolStore::open(&env, Path::new("/data")).await.unwrap();
     let make_message = |device: &str| {
-        let mut kept = message("c1-7", "1", "hello?");
-        let sent = kept.message.as_mut().unwrap();
+        let mut record = message("c1-7", "1", "hello?");
+        let sent = record.message.as_mut().unwrap();
         (sent.device_id, sent.sent_ms) = (device.to_owned(), device.len() as u64);
-        kept
+        record
     };
     for device in ["tab", "another tab"] {
         spool_store.insert(make_message(device)).await.unwrap();
@@ -123,8 +123,10 @@ async fn duplicate_does_not_wait_for_a_write_in_progress() {
     spool_store.insert(message("a", "1", "one")).await.unwrap();
     let _written = spool_store.write_lock.lock().await;
     let again = spool_store.insert(message("a", "1", "one"));
-    let kept = tokio::time::timeout(tokio::time::Duration::from_secs(1), again).await;
-    kept.expect("storing a duplicate should not block").unwrap();
+    let inserted = tokio::time::timeout(tokio::time::Duration::from_secs(1), again).await;
+    inserted
+        .expect("storing a duplicate should not block")
+        .unwrap();
 }
 
 #[tokio::test]
@@ -204,11 +206,11 @@ async fn per_customer_limit_leaves_space_for_other_customers() {
         open: Some(opening(customer, &number.to_string(), "hello?")),
     };
     for number in 0..MESSAGES_MAX {
-        let kept = spool_store.insert(make_message("ann", number)).await;
+        let inserted = spool_store.insert(make_message("ann", number)).await;
         assert_eq!(
-            kept.is_ok(),
+            inserted.is_ok(),
             number < PER_CUSTOMER_MAX,
-            "{number}: {kept:?}"
+            "{number}: {inserted:?}"
         );
     }
     spool_store

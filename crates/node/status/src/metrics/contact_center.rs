@@ -199,7 +199,7 @@ fn agents(cell: &Cell) -> BTreeMap<String, [u64; AGENT_STATES.len()]> {
     for site in state
         .routing_config()
         .into_iter()
-        .flat_map(|plan| plan.sites.keys())
+        .flat_map(|config| config.sites.keys())
     {
         counts.insert(site.to_string(), [0; AGENT_STATES.len()]);
     }

@@ -57,8 +57,8 @@ async fn failover_keeps_session_and_device_and_emits_only_changes() {
         shared.has_assignment = true;
         shared.offers = vec![offer("o1"), offer("o2")];
     }
-    let mut desk = agent_session(&fake);
-    let before = events_until(&mut desk, |event| *event == AgentSessionEvent::Ready).await;
+    let mut session = agent_session(&fake);
+    let before = events_until(&mut session, |event| *event == AgentSessionEvent::Ready).await;
     assert!(
         before.iter().any(
             |event| matches!(event, AgentSessionEvent::Assigned(held) if held.items.len() == 1)
@@ -75,7 +75,7 @@ async fn failover_keeps_session_and_device_and_emits_only_changes() {
     fake.shared.lock().unwrap().offers = vec![offer("o2"), offer("o3")];
     fake.set_mode("a:1", NodeMode::Refusing);
     fake.store(CUSTOMER, "2", "are you there?");
-    let after = events_until(&mut desk, |event| {
+    let after = events_until(&mut session, |event| {
         matches!(event, AgentSessionEvent::OfferEnded(_))
     })
     .await;
@@ -115,11 +115,11 @@ async fn failover_keeps_session_and_device_and_emits_only_changes() {
 async fn conversation_missing_from_snapshot_is_unassigned() {
     let fake = FakeCluster::new(ALL);
     fake.shared.lock().unwrap().has_assignment = true;
-    let mut desk = agent_session(&fake);
-    events_until(&mut desk, |event| *event == AgentSessionEvent::Ready).await;
+    let mut session = agent_session(&fake);
+    events_until(&mut session, |event| *event == AgentSessionEvent::Ready).await;
     fake.shared.lock().unwrap().has_assignment = false;
     fake.set_mode("a:1", NodeMode::Refusing);
-    let after = events_until(&mut desk, |event| {
+    let after = events_until(&mut session, |event| {
         matches!(event, AgentSessionEvent::Removed(_))
     })
     .await;
@@ -132,14 +132,14 @@ async fn conversation_missing_from_snapshot_is_unassigned() {
 async fn conversation_in_unreported_cell_stays_assigned() {
     let fake = FakeCluster::new(ALL);
     fake.shared.lock().unwrap().has_assignment = true;
-    let mut desk = agent_session(&fake);
-    events_until(&mut desk, |event| *event == AgentSessionEvent::Ready).await;
+    let mut session = agent_session(&fake);
+    events_until(&mut session, |event| *event == AgentSessionEvent::Ready).await;
     {
         let mut shared = fake.shared.lock().unwrap();
         (shared.has_assignment, shared.silent_cells) = (false, vec![1]);
     }
     fake.set_mode("a:1", NodeMode::Refusing);
-    let gone = events_until(&mut desk, |event| {
+    let gone = events_until(&mut session, |event| {
         matches!(event, AgentSessionEvent::Removed(_))
     });
     let gone = tokio::time::timeout(Duration::from_secs(8), gone).await;
@@ -150,8 +150,8 @@ async fn conversation_in_unreported_cell_stays_assigned() {
 #[tokio::test(start_paused = true)]
 async fn heartbeats_use_server_interval() {
     let fake = FakeCluster::new(ALL);
-    let mut desk = agent_session(&fake);
-    events_until(&mut desk, |event| *event == AgentSessionEvent::Ready).await;
+    let mut session = agent_session(&fake);
+    events_until(&mut session, |event| *event == AgentSessionEvent::Ready).await;
     tokio::time::sleep(Duration::from_millis(10_500)).await;
     let heartbeats = fake.shared.lock().unwrap().heartbeats;
     assert_eq!(heartbeats, 10);
@@ -162,8 +162,8 @@ async fn refused_reply_is_returned_as_draft() {
     let fake = FakeCluster::new(ALL);
     let stale = refusal(ErrorReason::StaleOwnerEpoch, 0);
     fake.shared.lock().unwrap().refusals.push_back(stale);
-    let desk = agent_session(&fake);
-    let failed = desk.reply("c1-1", 1, "my answer").await.unwrap_err();
+    let session = agent_session(&fake);
+    let failed = session.reply("c1-1", 1, "my answer").await.unwrap_err();
     assert_eq!(failed.error.reason, ErrorReason::StaleOwnerEpoch);
     assert_eq!(failed.draft.as_deref(), Some("my answer"));
 }
@@ -172,8 +172,11 @@ async fn refused_reply_is_returned_as_draft() {
 async fn unanswered_action_is_retried_with_same_id_at_another_node() {
     let fake = FakeCluster::new(ALL);
     fake.shared.lock().unwrap().swallow_acks = 1;
-    let desk = agent_session(&fake);
-    let (first, second) = tokio::join!(desk.reply("c1-1", 1, "r1"), desk.reply("c1-1", 1, "r2"),);
+    let session = agent_session(&fake);
+    let (first, second) = tokio::join!(
+        session.reply("c1-1", 1, "r1"),
+        session.reply("c1-1", 1, "r2"),
+    );
     assert_eq!((first.unwrap().sequence, second.unwrap().sequence), (1, 2));
     let ids = fake.request_ids();
     assert_eq!(ids.len(), 3);
@@ -186,12 +189,12 @@ async fn actions_with_different_ordering_keys_run_concurrently() {
     let fake = FakeCluster::new(ALL);
     let limited = refusal(ErrorReason::RateLimited, 5_000);
     fake.shared.lock().unwrap().refusals.push_back(limited);
-    let desk = agent_session(&fake);
+    let session = agent_session(&fake);
     let started = tokio::time::Instant::now();
     let accepting = offer("o1");
-    let slow = desk.reply("c1-1", 1, "r1");
+    let slow = session.reply("c1-1", 1, "r1");
     let quick = async {
-        desk.accept(&accepting).await.unwrap();
+        session.accept(&accepting).await.unwrap();
         started.elapsed()
     };
     let (slow, quick) = tokio::join!(slow, quick);
@@ -208,8 +211,8 @@ async fn action_is_unknown_only_if_an_attempt_may_have_been_applied() {
         let refusals = [first].into_iter().chain(later);
         let refusals = refusals.map(|reason| refusal(reason, 1_000));
         fake.shared.lock().unwrap().refusals.extend(refusals);
-        let desk = agent_session(&fake);
-        let failed = desk.reply("c1-1", 1, "r1").await.unwrap_err();
+        let session = agent_session(&fake);
+        let failed = session.reply("c1-1", 1, "r1").await.unwrap_err();
         assert_eq!(failed.error.reason, first);
     }
 }

@@ -64,13 +64,13 @@ fn message(conversation: ConversationId, id: &str) -> Command {
 async fn actor_panic_is_isolated_and_counted() {
     let (replica, view) = crate::replica::replica(CellId(1));
     let group = Arc::new(LocalGroup::new(replica));
-    let plan = codec::routing_toml::parse(codec::routing_toml::SAMPLE)
+    let config = codec::routing_toml::parse(codec::routing_toml::SAMPLE)
         .expect("the sample configuration is valid");
-    let plan = VersionedRoutingConfig {
+    let config = VersionedRoutingConfig {
         version: RoutingConfigVersion(1),
-        plan: Arc::new(plan),
+        config: Arc::new(config),
     };
-    let (_plan, newest) = watch::channel(Some(plan));
+    let (_config_sender, newest) = watch::channel(Some(config));
     let stop = CancellationToken::new().drop_guard();
     let (cell, task) = start_standalone(CellDeps {
         cell: CellId(1),

@@ -188,13 +188,13 @@ impl<'a> LeaderTerm<'a> {
         }
         self.read_registry();
         let mut applied = self.deps.core.view.applied();
-        let mut plan = self.deps.routing_config.clone();
+        let mut config_watch = self.deps.routing_config.clone();
         let mut round_at = Instant::now() + Duration::from_millis(ROUND_MS);
         let mut last_round_at = Instant::now();
         loop {
-            let inputs = self.read_inputs(&mut plan);
+            let inputs = self.read_inputs(&mut config_watch);
             last_round_at = last_round_at.max(Instant::now());
-            self.propose_due(inputs, &plan);
+            self.propose_due(inputs, &config_watch);
             let wake_at = self.wake_at(inputs, round_at);
             let poll_at = last_round_at + Duration::from_millis(POLL_INTERVAL_MS);
             tokio::select! {
@@ -207,7 +207,7 @@ impl<'a> LeaderTerm<'a> {
                     }
                 }
                 Some((kind, outcome)) = self.proposals.next() => self.on_proposal_done(kind, &outcome),
-                () = platform::changed(&mut plan) => {}
+                () = platform::changed(&mut config_watch) => {}
                 collected = self.checkpoints.next() => {
                     if let Some(mark) = self.checkpoints.on_collected(self.deps, collected) {
                         self.propose(ProposalKind::Checkpoint, Command::Checkpoint(mark));
@@ -380,14 +380,14 @@ impl<'a> LeaderTerm<'a> {
 
     fn read_inputs(
         &self,
-        plan: &mut watch::Receiver<Option<VersionedRoutingConfig>>,
+        config_watch: &mut watch::Receiver<Option<VersionedRoutingConfig>>,
     ) -> LeaderInputs {
         let shared = &self.deps.core.view.shared;
         let now = shared.clock.lock().stamp(shared.mono_ms());
-        let latest_config = plan
+        let latest_config = config_watch
             .borrow_and_update()
             .as_ref()
-            .map_or(RoutingConfigVersion(0), |plan| plan.version);
+            .map_or(RoutingConfigVersion(0), |latest| latest.version);
         let archived = self.archived();
         self.deps.core.view.with(|cell, _| LeaderInputs {
             now,
@@ -413,7 +413,7 @@ impl<'a> LeaderTerm<'a> {
     fn propose_due(
         &mut self,
         inputs: LeaderInputs,
-        plan: &watch::Receiver<Option<VersionedRoutingConfig>>,
+        config_watch: &watch::Receiver<Option<VersionedRoutingConfig>>,
     ) {
         let blocked: Vec<LeaderTask> = self
             .in_flight
@@ -434,7 +434,7 @@ impl<'a> LeaderTerm<'a> {
                     Some(buckets) => Command::AssignBuckets(buckets),
                     None => continue,
                 },
-                LeaderTask::AdoptConfig => match plan.borrow().clone() {
+                LeaderTask::AdoptConfig => match config_watch.borrow().clone() {
                     Some(newest) => Command::ActivateRoutingConfig(newest),
                     None => continue,
                 },
@@ -611,8 +611,8 @@ impl<'a> LeaderTerm<'a> {
     /// reconnected are marked as disconnected by a server-side fault.
     fn sweep_customer_presence(&mut self) {
         let view = &self.deps.core.view;
-        let parts = view.with(|cell, _| cell.state().conversation_shard_count());
-        let until = parts.min(self.next_partition + PARTITIONS_PER_ROUND);
+        let shard_count = view.with(|cell, _| cell.state().conversation_shard_count());
+        let until = shard_count.min(self.next_partition + PARTITIONS_PER_ROUND);
         while self.next_partition < until && self.sweep_queue.len() < SWEEP_BATCH_SIZE {
             // Read one partition per lock acquisition, because readers block the apply loop.
             let part = self.next_partition;

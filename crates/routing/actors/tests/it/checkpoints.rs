@@ -79,7 +79,7 @@ struct TestLeader {
     cell: CellHandle,
     group: Arc<LocalGroup>,
     voters: Arc<FakeVoters>,
-    _plan: watch::Sender<Option<types::routing_config::VersionedRoutingConfig>>,
+    _config_sender: watch::Sender<Option<types::routing_config::VersionedRoutingConfig>>,
     _stop: DropGuard,
 }
 
@@ -93,9 +93,9 @@ impl TestLeader {
             view: view.clone(),
             overrides: Mutex::default(),
         });
-        let (plan, newest) = watch::channel(None);
+        let (config_sender, newest) = watch::channel(None);
         let stop = CancellationToken::new().drop_guard();
-        let parts = CellDeps {
+        let deps = CellDeps {
             cell: CELL,
             env: platform::memory::env(1),
             group: group.clone(),
@@ -106,14 +106,14 @@ impl TestLeader {
             archives: actors::Archives::none(),
             stop: stop.token().clone(),
         };
-        let (cell, task) = start_cell(parts, Arc::new(NewestVersionRegistry), voters.clone());
+        let (cell, task) = start_cell(deps, Arc::new(NewestVersionRegistry), voters.clone());
         task.detach();
         group.lead(1);
         Self {
             cell,
             group,
             voters,
-            _plan: plan,
+            _config_sender: config_sender,
             _stop: stop,
         }
     }
@@ -236,8 +236,8 @@ fn matching_replica_records_checkpoint() {
     let (mut replica, view, mark) = replica();
     assert!(apply_checkpoint(&mut replica, mark).is_none());
     replica.flush();
-    let (kept, _) = view.checkpoint().expect("the checkpoint is recorded");
-    assert_eq!((kept.hashes, kept.logged), (mark, LogIndex(3)));
+    let (checkpoint, _) = view.checkpoint().expect("the checkpoint is recorded");
+    assert_eq!((checkpoint.hashes, checkpoint.logged), (mark, LogIndex(3)));
 }
 
 #[test]

@@ -147,8 +147,8 @@ async fn owned(fixture: &CellFixture) -> (AgentId, ConversationId) {
         owner_epoch,
     });
     fixture.cell.execute(accept).await.expect("accepted");
-    let heard = fixture.cell.heartbeat(&agent, session, EDGE);
-    heard.expect("the session is current");
+    let heartbeat = fixture.cell.heartbeat(&agent, session, EDGE);
+    heartbeat.expect("the session is current");
     (agent, conversation)
 }
 
@@ -348,8 +348,8 @@ async fn customer_disconnected_during_election_gets_ten_minutes() {
 }
 
 /// Returns the first entry proposed by a node that starts with an hour-old log and is elected after
-/// 10 s. If `heard` is true, another leader replicates an entry to it first.
-async fn first_entry_after_a_restart(heard: bool) -> LeaderStarted {
+/// 10 s. If `had_leader` is true, another leader replicates an entry to it first.
+async fn first_entry_after_a_restart(had_leader: bool) -> LeaderStarted {
     let entry = |at: u64, wall_ms| {
         let first = LeaderStarted {
             wall_ms,
@@ -368,7 +368,7 @@ async fn first_entry_after_a_restart(heard: bool) -> LeaderStarted {
         group.follow(4, Some(7));
     });
     tokio::time::sleep(Duration::from_secs(4)).await;
-    if heard {
+    if had_leader {
         fixture.group.inject(&entry(9_000, 2_000));
     }
     tokio::time::sleep(Duration::from_secs(6)).await;
@@ -392,11 +392,13 @@ async fn vote_from_before_restart_is_not_leader_contact() {
 
 #[tokio::test(start_paused = true)]
 async fn time_without_leader_is_measured_from_last_entry() {
-    for (heard, expected_ms) in [(false, 10_050), (true, 6_050)] {
-        let without_ms = first_entry_after_a_restart(heard).await.without_leader_ms;
+    for (had_leader, expected_ms) in [(false, 10_050), (true, 6_050)] {
+        let without_ms = first_entry_after_a_restart(had_leader)
+            .await
+            .without_leader_ms;
         assert!(
             (expected_ms..expected_ms + 100).contains(&without_ms),
-            "{without_ms} ms, leader contact: {heard}"
+            "{without_ms} ms, leader contact: {had_leader}"
         );
     }
 }

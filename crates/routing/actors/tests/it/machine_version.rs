@@ -71,7 +71,7 @@ struct TestLeader {
     cell: CellHandle,
     group: Arc<LocalGroup>,
     registry: Arc<FakeRegistry>,
-    _plan: watch::Sender<Option<types::routing_config::VersionedRoutingConfig>>,
+    _config_sender: watch::Sender<Option<types::routing_config::VersionedRoutingConfig>>,
     _stop: DropGuard,
 }
 
@@ -84,9 +84,9 @@ impl TestLeader {
         let registry = Arc::new(FakeRegistry::default());
         registry.set(1, NEWEST_VERSION);
         registry.set(2, NEWEST_VERSION);
-        let (plan, newest) = watch::channel(None);
+        let (config_sender, newest) = watch::channel(None);
         let stop = CancellationToken::new().drop_guard();
-        let parts = CellDeps {
+        let deps = CellDeps {
             cell: CELL,
             env: platform::memory::env(1),
             group: group.clone(),
@@ -97,14 +97,14 @@ impl TestLeader {
             archives: actors::Archives::none(),
             stop: stop.token().clone(),
         };
-        let (cell, task) = start_cell(parts, registry.clone(), Arc::new(UnreachableVoters));
+        let (cell, task) = start_cell(deps, registry.clone(), Arc::new(UnreachableVoters));
         task.detach();
         group.lead(1);
         let leader = Self {
             cell,
             group,
             registry,
-            _plan: plan,
+            _config_sender: config_sender,
             _stop: stop,
         };
         leader.wait_until(|leader| leader.cell.is_serving()).await;

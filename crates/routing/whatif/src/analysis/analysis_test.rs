@@ -84,9 +84,9 @@ fn overloaded_queue(
         agents: 2,
     };
     let mut setup = line.generate(400, Some(600.0), 5);
-    let mut plan = (*setup.routing_config).clone();
-    change(&mut setup, &mut plan);
-    setup.routing_config = Arc::new(plan);
+    let mut config = (*setup.routing_config).clone();
+    change(&mut setup, &mut config);
+    setup.routing_config = Arc::new(config);
     setup
 }
 
@@ -104,9 +104,9 @@ fn vary_every_third_contact(
 }
 
 /// Returns a copy of the routing configuration in which half of the agents speak only one language.
-fn with_fewer_languages(plan: &RoutingConfig) -> RoutingConfig {
-    let mut plan = plan.clone();
-    for agent in plan.agents.values_mut().step_by(2) {
+fn with_fewer_languages(config: &RoutingConfig) -> RoutingConfig {
+    let mut config = config.clone();
+    for agent in config.agents.values_mut().step_by(2) {
         let best = agent.languages.values().copied().max().unwrap_or(Level(5));
         let mut kept = false;
         agent.languages.retain(|_, level| {
@@ -115,7 +115,7 @@ fn with_fewer_languages(plan: &RoutingConfig) -> RoutingConfig {
             keep
         });
     }
-    plan
+    config
 }
 
 #[test]
@@ -165,11 +165,11 @@ fn priority_from_intake_rule_or_hook_is_reproduced() {
             });
         });
     });
-    let by_rule = overloaded_queue(|setup, plan| {
+    let by_rule = overloaded_queue(|setup, routing_config| {
         let queue = setup.workload.contacts[0].queue.clone().unwrap();
-        let config = plan.queues.get_mut(&queue).unwrap();
+        let config = routing_config.queues.get_mut(&queue).unwrap();
         config.boost_max_ms = 300_000;
-        plan.intake.push(IntakeRule {
+        routing_config.intake.push(IntakeRule {
             language: None,
             channel: None,
             criteria: None,
@@ -199,11 +199,12 @@ fn priority_from_intake_rule_or_hook_is_reproduced() {
 fn new_priority_rule_uses_recorded_customer_attributes() {
     let level = || AttributeId::new("level").unwrap();
     let gold = || vec!["gold".to_owned()];
-    let line = overloaded_queue(|setup, plan| {
-        plan.attributes
+    let line = overloaded_queue(|setup, config| {
+        config
+            .attributes
             .insert(level(), AttributeConfig::Listed(gold()));
         let queue = setup.workload.contacts[0].queue.clone().unwrap();
-        plan.queues.get_mut(&queue).unwrap().boost_max_ms = 300_000;
+        config.queues.get_mut(&queue).unwrap().boost_max_ms = 300_000;
         vary_every_third_contact(setup, |contact| {
             contact.queue = None;
             contact.attributes = vec![CustomerAttribute {
@@ -275,9 +276,9 @@ fn new_agent_works_shift_or_is_reported_as_unscheduled() {
 
 #[test]
 fn agent_logout_is_reproduced() {
-    let late = overloaded_queue(|setup, plan| {
+    let late = overloaded_queue(|setup, routing_config| {
         let queue = setup.workload.contacts[0].queue.clone().unwrap();
-        let config = plan.queues.get_mut(&queue).unwrap();
+        let config = routing_config.queues.get_mut(&queue).unwrap();
         // The second agent takes customers after a long wait, or immediately if the first agent is
         // logged out.
         config.requires.push(Requirement::Tier(1));
@@ -286,7 +287,7 @@ fn agent_logout_is_reproduced() {
             trigger: OverflowTrigger::default(),
             requires: vec![Requirement::Tier(2)],
         }];
-        plan.agents.values_mut().nth(1).unwrap().tier = 2;
+        routing_config.agents.values_mut().nth(1).unwrap().tier = 2;
         setup.workload.duty_changes.push(DutyChange {
             at_ms: 3 * HOUR_MS,
             agent: 0,
@@ -332,9 +333,9 @@ fn customers_waiting_at_period_end_compete_with_later_arrivals() {
 
 #[test]
 fn refused_customers_are_counted_and_replayed() {
-    let full = overloaded_queue(|setup, plan| {
+    let full = overloaded_queue(|setup, config| {
         let queue = setup.workload.contacts[0].queue.clone().unwrap();
-        plan.queues.get_mut(&queue).unwrap().waiting_max = 2;
+        config.queues.get_mut(&queue).unwrap().waiting_max = 2;
     });
     let mut roomy = (*full.routing_config).clone();
     for queue in roomy.queues.values_mut() {
@@ -372,14 +373,14 @@ fn queue_pause_is_reproduced() {
 
 #[test]
 fn agent_reassignment_is_reproduced() {
-    let helped = overloaded_queue(|setup, plan| {
+    let helped = overloaded_queue(|setup, routing_config| {
         let queue = setup.workload.contacts[0].queue.clone().unwrap();
-        let config = plan.queues.get_mut(&queue).unwrap();
+        let config = routing_config.queues.get_mut(&queue).unwrap();
         config
             .requires
             .push(Requirement::Pools([Pool::Frontline].into()));
         // The second agent works in the back office and helps out for two hours.
-        plan.agents.values_mut().nth(1).unwrap().pool = Pool::BackOffice;
+        routing_config.agents.values_mut().nth(1).unwrap().pool = Pool::BackOffice;
         let put = |(hour, pool)| Reassignment {
             at_ms: hour * HOUR_MS,
             agent: 1,
@@ -458,10 +459,10 @@ fn declines_missed_offers_holds_and_transfers_are_reproduced() {
         ConversationScript::default(),
     ];
     for (nth, script) in scripts.iter().enumerate() {
-        let setup = overloaded_queue(|setup, plan| {
+        let setup = overloaded_queue(|setup, routing_config| {
             let first = setup.workload.contacts[0].queue.clone().unwrap();
-            let config = plan.queues[&first].clone();
-            plan.queues.insert(second(), config);
+            let config = routing_config.queues[&first].clone();
+            routing_config.queues.insert(second(), config);
             let customers = 0..setup.workload.customers.len();
             let every_third = customers.map(|at| match at % 3 {
                 0 => script.clone(),
@@ -549,11 +550,11 @@ fn agent_return_after_missed_offers_is_reproduced() {
 
 #[test]
 fn default_timers_reclaim_same_conversations_in_replay() {
-    let setup = overloaded_queue(|setup, plan| {
-        for queue in plan.queues.values_mut() {
+    let setup = overloaded_queue(|setup, config| {
+        for queue in config.queues.values_mut() {
             queue.timers = QueueTimers::default();
         }
-        for channel in plan.channels.values_mut() {
+        for channel in config.channels.values_mut() {
             channel.abandon_timeout_ms = 120_000;
         }
         let customers = 0..setup.workload.customers.len();
@@ -648,9 +649,9 @@ fn p80_of_five_waits_is_fourth() {
 #[test]
 fn period_without_customers_is_an_error() {
     let recorder = Recorder::new(0..1);
-    let plan = routing_config(codec::routing_toml::SAMPLE).unwrap();
+    let config = routing_config(codec::routing_toml::SAMPLE).unwrap();
     assert_eq!(
-        analyze(&recorder, plan, LATENCY),
+        analyze(&recorder, config, LATENCY),
         Err(WhatIfError::NoCustomers)
     );
 }

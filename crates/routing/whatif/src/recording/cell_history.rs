@@ -294,9 +294,9 @@ impl CellHistory {
     fn on_config_change(&mut self, state: &State) {
         if self.wall_ms < self.configs_until_ms {
             let version = state.meta().config_version;
-            if let Some(plan) = state.routing_config() {
+            if let Some(config) = state.routing_config() {
                 self.config_versions.push((self.wall_ms, version));
-                self.routing_config = Some((version, plan.clone()));
+                self.routing_config = Some((version, config.clone()));
             }
         }
         for agent in state.agents() {
@@ -484,7 +484,7 @@ impl CellHistory {
             .get(&(open.account.clone(), open.customer.clone()));
         let rules = state
             .routing_config()
-            .and_then(|plan| plan.queues.get(queue));
+            .and_then(|config| config.queues.get(queue));
         let agent = match rules.is_some_and(|rules| rules.sticky.is_some()) {
             true => open.last_agent.as_ref()?,
             false => &known?.0,
@@ -619,8 +619,8 @@ impl CellHistory {
 /// Returns the head start in the queue that was requested for a conversation in addition to its
 /// channel account's own, in milliseconds of waiting time.
 fn boost_ms(state: &State, found: &Conversation) -> u64 {
-    let plan = state.routing_config();
-    let account = plan.and_then(|plan| plan.channel_accounts.get(&found.account));
+    let config = state.routing_config();
+    let account = config.and_then(|config| config.channel_accounts.get(&found.account));
     let own_ms = account.map_or(0, |account| account.boost_ms);
     found.requested_boost_ms.saturating_sub(own_ms)
 }

@@ -162,18 +162,18 @@ impl Recorder {
 
     /// Checks that every running cell was read.
     pub(crate) fn check_complete(&self) -> Result<(), CoverageError> {
-        let Some(parts) = self.control.as_ref().map(ControlStateMachine::state) else {
+        let Some(state) = self.control.as_ref().map(ControlStateMachine::state) else {
             return Ok(());
         };
-        let running = parts.cells.iter().filter(|(_, cell)| cell.running);
+        let running = state.cells.iter().filter(|(_, cell)| cell.running);
         let running: BTreeSet<CellId> = running.map(|(id, _)| *id).collect();
         let missing: BTreeSet<CellId> = running.difference(&self.read_cells).copied().collect();
         if missing.is_empty() {
             return Ok(());
         }
         Err(CoverageError::MissingCells {
-            cells: missing.iter().map(|id| parts.cell_name(*id)).collect(),
-            nodes: nodes_with_cells(parts, missing),
+            cells: missing.iter().map(|id| state.cell_name(*id)).collect(),
+            nodes: nodes_with_cells(state, missing),
         })
     }
 }
@@ -205,11 +205,11 @@ pub fn assign_cells_to_directories(
 
 /// Greedily selects nodes that together have the missing cells, starting with the node that has the
 /// most.
-fn nodes_with_cells(parts: &ControlState, mut missing: BTreeSet<CellId>) -> Vec<String> {
+fn nodes_with_cells(state: &ControlState, mut missing: BTreeSet<CellId>) -> Vec<String> {
     let mut nodes_with_cells = Vec::new();
     while !missing.is_empty() {
-        let nodes = parts.member_nodes().map(|(id, node)| {
-            let has = cells_of_node(parts, id).filter(|cell| missing.contains(cell));
+        let nodes = state.member_nodes().map(|(id, node)| {
+            let has = cells_of_node(state, id).filter(|cell| missing.contains(cell));
             (has.count(), Reverse(id), node)
         });
         let most = nodes.max_by_key(|(has, id, _)| (*has, *id));
@@ -217,7 +217,7 @@ fn nodes_with_cells(parts: &ControlState, mut missing: BTreeSet<CellId>) -> Vec<
             break;
         };
         nodes_with_cells.push(node.name.to_string());
-        for cell in cells_of_node(parts, id) {
+        for cell in cells_of_node(state, id) {
             missing.remove(&cell);
         }
     }

@@ -54,10 +54,10 @@ pub(super) fn cell_index(cell_id: CellId) -> usize {
 }
 
 /// Returns the first command of a cell's log, which adopts the routing configuration.
-pub(super) fn adopt_config(plan: Arc<RoutingConfig>) -> Command {
+pub(super) fn adopt_config(config: Arc<RoutingConfig>) -> Command {
     Command::ActivateRoutingConfig(VersionedRoutingConfig {
         version: CONFIG_VERSION,
-        plan,
+        config,
     })
 }
 

@@ -375,19 +375,21 @@ impl<'p> Simulator<'p> {
         let Some(conversation) = self.conversation(at) else {
             return;
         };
-        let (request_id, staff) = (self.next_request_id(), supervisor());
+        let (request_id, supervisor_id) = (self.next_request_id(), supervisor());
         let command = match target {
             Some(target) => Command::Transfer(Transfer {
                 conversation,
                 request_id,
-                by: Actor::Supervisor { supervisor: staff },
+                by: Actor::Supervisor {
+                    supervisor: supervisor_id,
+                },
                 target,
                 note: None,
             }),
             None => Command::Requeue(Requeue {
                 conversation,
                 request_id,
-                supervisor: staff,
+                supervisor: supervisor_id,
                 reason: String::new(),
             }),
         };

@@ -12,15 +12,15 @@ use crate::workload::DutyStatus;
 impl Simulator<'_> {
     pub(super) fn on_queue_pause(&mut self, at: usize) {
         let pause = &self.workload.pauses[at];
-        let act = QueueAction {
+        let action = QueueAction {
             queue: pause.queue.clone(),
             request_id: self.next_request_id(),
             supervisor: supervisor(),
             reason: String::new(),
         };
         let command = match pause.paused {
-            true => Command::PauseQueue(act),
-            false => Command::ResumeQueue(act),
+            true => Command::PauseQueue(action),
+            false => Command::ResumeQueue(action),
         };
         // The queue may not exist in a changed routing configuration.
         let _ = self.propose(pause.cell, command);

@@ -42,11 +42,11 @@ impl WaitEstimators {
 
 impl WaitEstimators {
     /// Feeds back whether an estimate was met, to calibrate later ones.
-    pub(super) fn calibrate(&mut self, queue: &QueueId, kept: bool) {
+    pub(super) fn calibrate(&mut self, queue: &QueueId, within_estimate: bool) {
         let estimator = self.0.get_mut(queue);
         estimator
             .into_iter()
-            .for_each(|estimator| estimator.recent.record_outcome(kept));
+            .for_each(|estimator| estimator.recent.record_outcome(within_estimate));
     }
 }
 
@@ -66,10 +66,10 @@ impl EwtHitCounts {
         waited_ms: u64,
         all_served: bool,
     ) -> Option<bool> {
-        let kept = met(waited_ms <= quoted_wait_ms, all_served)?;
-        self.met += u64::from(kept);
-        self.missed += u64::from(!kept);
-        Some(kept)
+        let within_estimate = met(waited_ms <= quoted_wait_ms, all_served)?;
+        self.met += u64::from(within_estimate);
+        self.missed += u64::from(!within_estimate);
+        Some(within_estimate)
     }
 
     /// Returns the fraction of estimates that were met.

@@ -8,11 +8,11 @@ use acd::testing::*;
 use types::routing_config::{Level, Pool, Requirement, RoutingConfig};
 
 /// Makes the billing queue require the refunds skill, which no agent has.
-fn billing_for_refunds(plan: &mut RoutingConfig) {
-    plan.skills.insert(skill("refunds"), "Refunds".into());
-    let billing = plan.queues.get_mut(&queue("billing")).unwrap();
+fn billing_for_refunds(config: &mut RoutingConfig) {
+    config.skills.insert(skill("refunds"), "Refunds".into());
+    let billing = config.queues.get_mut(&queue("billing")).unwrap();
     billing.requires = vec![Requirement::Skill(skill("refunds"), Level(2))];
-    plan.agents.get_mut(&agent("cem")).unwrap().team = "money".into();
+    config.agents.get_mut(&agent("cem")).unwrap().team = "money".into();
 }
 
 /// Returns a cell configured by `billing_for_refunds`, with ana signed in.
@@ -108,10 +108,10 @@ fn empty_assignment_or_new_config_clears_reassignment() {
 
 #[test]
 fn agent_cannot_be_reassigned_into_or_out_of_outsourcer_pool() {
-    let mut acd = TestAcd::with(|plan| {
-        let ana = plan.agents.get_mut(&agent("ana")).unwrap();
+    let mut acd = TestAcd::with(|config| {
+        let ana = config.agents.get_mut(&agent("ana")).unwrap();
         ana.pool = Pool::Outsourcer;
-        plan.agents.get_mut(&agent("cem")).unwrap().team = "night".into();
+        config.agents.get_mut(&agent("cem")).unwrap().team = "night".into();
     });
     acd.log_in("ana");
     acd.log_in("ben");

@@ -153,8 +153,8 @@ fn greeting_is_stored_once_for_all_customers() {
     let mut acd = TestAcd::new();
     acd.log_in("ana");
     let (one, two) = (acd.open("zoe"), acd.open("yan"));
-    let plan = acd.state().routing_config().unwrap().clone();
-    let kept = plan.queues[&queue("sales")].texts.greeting.as_ptr();
+    let config = acd.state().routing_config().unwrap().clone();
+    let kept = config.queues[&queue("sales")].texts.greeting.as_ptr();
     for id in [one, two] {
         assert_eq!(greetings(&acd.cell, id), [kept, kept]);
     }
@@ -168,7 +168,7 @@ fn restored_cell_interns_names_and_greetings() {
     // Mimic deserializing a snapshot, which gives every conversation its own copy of names, items
     // and texts.
     let snapshot = acd.cell.freeze();
-    let parts = snapshot.records().map(|part| match part {
+    let records = snapshot.records().map(|part| match part {
         SnapshotRecord::Conversation(found) => {
             let mut own = Conversation::clone(&found);
             own.queue = QueueId::new(own.queue.as_str()).unwrap();
@@ -184,10 +184,10 @@ fn restored_cell_interns_names_and_greetings() {
         }
         other => other,
     });
-    let restored = Cell::from_records(parts).unwrap();
+    let restored = Cell::from_records(records).unwrap();
     assert!(restored == acd.cell);
-    let plan = restored.state().routing_config().unwrap();
-    let (known, rules) = plan.queues.get_key_value(&queue("sales")).unwrap();
+    let config = restored.state().routing_config().unwrap();
+    let (known, rules) = config.queues.get_key_value(&queue("sales")).unwrap();
     let found = restored.conversation(id).unwrap();
     assert_eq!(found.queue.as_str().as_ptr(), known.as_str().as_ptr());
     let customer = restored.state().customer(&found.account, &found.customer);

@@ -73,8 +73,8 @@ fn cell_that_handed_over_region_serves_only_open_conversations() {
         is_wrong_cell(&mut acd, "yan"),
         "a stale assignment must be ignored"
     );
-    let parts = 0..acd.state().customer_shard_count();
-    let active = parts.flat_map(|part| acd.state().active_customers(part, &site("fra")));
+    let shards = 0..acd.state().customer_shard_count();
+    let active = shards.flat_map(|part| acd.state().active_customers(part, &site("fra")));
     let active: Vec<String> = active.map(|(_, customer)| customer.to_string()).collect();
     assert_eq!(active, ["zoe"]);
 }
@@ -150,11 +150,11 @@ fn agent_migrates_only_when_logged_out_and_returns_with_newer_placement() {
 
 #[test]
 fn agents_of_one_contract_migrate_together() {
-    let mut acd = TestAcd::with(|plan| {
+    let mut acd = TestAcd::with(|config| {
         for name in ["ana", "ben"] {
-            plan.agents.get_mut(&agent(name)).unwrap().pool = Pool::Outsourcer;
+            config.agents.get_mut(&agent(name)).unwrap().pool = Pool::Outsourcer;
         }
-        let fra = plan.sites.get_mut(&site("fra")).unwrap();
+        let fra = config.sites.get_mut(&site("fra")).unwrap();
         fra.outsourced_max = Some(2);
     });
     let session = acd.log_in("ben");

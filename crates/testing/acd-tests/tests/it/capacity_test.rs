@@ -15,9 +15,10 @@ fn capacity_limits_concurrent_conversations() {
 
 #[test]
 fn lower_of_channel_and_agent_count_limit_applies() {
-    let mut acd = TestAcd::with(|plan| {
-        plan.channels.get_mut(&channel("web")).unwrap().count_max = Some(3);
-        plan.agents
+    let mut acd = TestAcd::with(|config| {
+        config.channels.get_mut(&channel("web")).unwrap().count_max = Some(3);
+        config
+            .agents
             .get_mut(&agent("ana"))
             .unwrap()
             .count_max
@@ -32,16 +33,16 @@ fn lower_of_channel_and_agent_count_limit_applies() {
 
 #[test]
 fn an_exclusive_channel_excludes_all_other_work() {
-    let mut acd = TestAcd::with(|plan| {
-        plan.channels.get_mut(&channel("voice")).unwrap().cost = 10;
+    let mut acd = TestAcd::with(|config| {
+        config.channels.get_mut(&channel("voice")).unwrap().cost = 10;
     });
     acd.log_in("ana");
     let call = acd.open_on("a", "voice");
     let chat = acd.open_on("b", "web");
     assert!(acd.offered_to(call).is_some());
     assert!(acd.offered_to(chat).is_none(), "a call blocks chats");
-    let mut acd = TestAcd::with(|plan| {
-        plan.channels.get_mut(&channel("voice")).unwrap().cost = 10;
+    let mut acd = TestAcd::with(|config| {
+        config.channels.get_mut(&channel("voice")).unwrap().cost = 10;
     });
     acd.log_in("ana");
     let chat = acd.open_on("b", "web");

@@ -14,13 +14,13 @@ fn setup() -> TestAcd {
 }
 
 fn setup_with(change: impl FnOnce(&mut RoutingConfig)) -> TestAcd {
-    TestAcd::with(|plan| {
-        change(plan);
+    TestAcd::with(|config| {
+        change(config);
         let words = IntakeCriteria {
             keywords: vec!["invoice".into()],
             ..IntakeCriteria::default()
         };
-        plan.intake = vec![IntakeRule {
+        config.intake = vec![IntakeRule {
             criteria: Some(Box::new(words)),
             priority: Some(Priority::Emergency),
             ..IntakeRule::catch_all(queue("billing"))
@@ -110,15 +110,15 @@ fn supervisor_transfer_disables_classification() {
 
 #[test]
 fn classification_into_paused_queue_stays_and_records_reason() {
-    let mut acd = TestAcd::with(|plan| {
-        plan.intake = vec![IntakeRule {
+    let mut acd = TestAcd::with(|config| {
+        config.intake = vec![IntakeRule {
             criteria: Some(Box::new(IntakeCriteria {
                 keywords: vec!["invoice".into()],
                 ..IntakeCriteria::default()
             })),
             ..IntakeRule::catch_all(queue("billing"))
         }];
-        plan.queues.get_mut(&queue("billing")).unwrap().paused = true;
+        config.queues.get_mut(&queue("billing")).unwrap().paused = true;
     });
     let id = open_without_message(&mut acd, "zoe");
     send_and_classify(&mut acd, id);
@@ -147,9 +147,9 @@ fn classification_into_closed_queue_stays_and_records_reason() {
 /// Returns a cell in which returning customers wait a minute for their last agent in the given
 /// queues. Ana is on a break and ben is available.
 fn with_last_agent_routing(queues: &[&str]) -> TestAcd {
-    let mut acd = setup_with(|plan| {
+    let mut acd = setup_with(|config| {
         for name in queues {
-            plan.queues.get_mut(&queue(name)).unwrap().sticky = Some(StickyRouting {
+            config.queues.get_mut(&queue(name)).unwrap().sticky = Some(StickyRouting {
                 within_ms: 86_400_000,
                 wait_ms: 60_000,
                 only_if: StickyCondition::LoggedIn,

@@ -11,11 +11,11 @@ use types::routing_config::{OnAgentLost, Pool, RoutingConfig};
 
 /// Makes ana and ben outsourced agents under a contract for two concurrent conversations. Each has
 /// capacity for four.
-fn contract(plan: &mut RoutingConfig) {
+fn contract(config: &mut RoutingConfig) {
     for name in ["ana", "ben"] {
-        plan.agents.get_mut(&agent(name)).unwrap().pool = Pool::Outsourcer;
+        config.agents.get_mut(&agent(name)).unwrap().pool = Pool::Outsourcer;
     }
-    let fra = plan.sites.get_mut(&site("fra")).unwrap();
+    let fra = config.sites.get_mut(&site("fra")).unwrap();
     fra.outsourced_max = Some(2);
 }
 
@@ -58,9 +58,9 @@ fn complete(acd: &mut TestAcd, id: ConversationId) {
 
 #[test]
 fn contract_limits_conversations_per_hour() {
-    let mut acd = TestAcd::with(|plan| {
-        contract(plan);
-        let fra = plan.sites.get_mut(&site("fra")).unwrap();
+    let mut acd = TestAcd::with(|config| {
+        contract(config);
+        let fra = config.sites.get_mut(&site("fra")).unwrap();
         (fra.outsourced_max, fra.outsourced_per_hour) = (None, Some(2));
     });
     acd.log_in("ana");
@@ -102,9 +102,10 @@ fn contract_limits_conversations_per_hour() {
 
 #[test]
 fn in_house_agents_have_no_hourly_usage() {
-    let mut acd = TestAcd::with(|plan| {
-        contract(plan);
-        plan.sites
+    let mut acd = TestAcd::with(|config| {
+        contract(config);
+        config
+            .sites
             .get_mut(&site("fra"))
             .unwrap()
             .outsourced_per_hour = Some(1);
@@ -143,9 +144,9 @@ fn idle_slots_respect_contract_before_first_conversation() {
 
 #[test]
 fn returning_agent_resumes_only_up_to_contract_limit() {
-    let mut acd = TestAcd::with(|plan| {
-        contract(plan);
-        let sales = plan.queues.get_mut(&queue("sales")).unwrap();
+    let mut acd = TestAcd::with(|config| {
+        contract(config);
+        let sales = config.queues.get_mut(&queue("sales")).unwrap();
         sales.on_agent_lost = OnAgentLost::Hold;
     });
     acd.log_in("ana");
@@ -180,9 +181,13 @@ fn in_house_agent_serves_while_contract_is_full() {
 
 #[test]
 fn returning_agents_work_over_contract_limit_is_requeued() {
-    let mut acd = TestAcd::with(|plan| {
-        contract(plan);
-        plan.queues.get_mut(&queue("sales")).unwrap().on_agent_lost = OnAgentLost::Hold;
+    let mut acd = TestAcd::with(|config| {
+        contract(config);
+        config
+            .queues
+            .get_mut(&queue("sales"))
+            .unwrap()
+            .on_agent_lost = OnAgentLost::Hold;
     });
     acd.log_in("ana");
     let held = [acd.open_and_accept("max"), acd.open_and_accept("eve")];
@@ -229,10 +234,10 @@ fn transfer_between_outsourced_agents_is_allowed_at_contract_limit() {
 #[test]
 fn new_contract_limit_applies_with_its_config() {
     let (mut acd, _, waiting) = at_contract_limit();
-    let mut plan = test_config();
-    contract(&mut plan);
-    plan.sites.get_mut(&site("fra")).unwrap().outsourced_max = Some(3);
-    acd.activate_config(2, plan);
+    let mut config = test_config();
+    contract(&mut config);
+    config.sites.get_mut(&site("fra")).unwrap().outsourced_max = Some(3);
+    acd.activate_config(2, config);
     assert!(acd.offered_to(waiting).is_some());
     let next = acd.open("ann");
     assert_eq!(acd.offered_to(next), None);
@@ -240,9 +245,9 @@ fn new_contract_limit_applies_with_its_config() {
 
 #[test]
 fn full_contract_keeps_other_outsourced_agents_indexed() {
-    let mut acd = TestAcd::with(|plan| {
-        contract(plan);
-        plan.sites.get_mut(&site("fra")).unwrap().outsourced_max = Some(1);
+    let mut acd = TestAcd::with(|config| {
+        contract(config);
+        config.sites.get_mut(&site("fra")).unwrap().outsourced_max = Some(1);
     });
     acd.log_in("ana");
     acd.log_in("ben");

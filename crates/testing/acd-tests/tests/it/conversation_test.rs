@@ -246,7 +246,7 @@ fn every_ownership_change_raises_owner_epoch() {
 #[test]
 fn full_queue_refuses_with_text_and_retry_hint() {
     let mut acd =
-        TestAcd::with(|plan| plan.queues.get_mut(&queue("sales")).unwrap().waiting_max = 1);
+        TestAcd::with(|config| config.queues.get_mut(&queue("sales")).unwrap().waiting_max = 1);
     acd.open("a");
     let open = acd.open_command("b");
     let refused = acd.submit(Command::Open(open));
@@ -265,7 +265,8 @@ fn full_queue_refuses_with_text_and_retry_hint() {
 
 #[test]
 fn paused_queue_refuses_with_text() {
-    let mut acd = TestAcd::with(|plan| plan.queues.get_mut(&queue("sales")).unwrap().paused = true);
+    let mut acd =
+        TestAcd::with(|config| config.queues.get_mut(&queue("sales")).unwrap().paused = true);
     let open = acd.open_command("b");
     let refused = acd.submit(Command::Open(open));
     assert_eq!(
@@ -306,8 +307,8 @@ fn intake_rules_route_by_language_and_topic() {
         topic: topic.map(ToOwned::to_owned),
         ..types::routing_config::IntakeRule::catch_all(queue(to))
     };
-    let mut acd = TestAcd::with(|plan| {
-        plan.intake = vec![rule(Some(german.clone()), Some("invoice"), "billing")]
+    let mut acd = TestAcd::with(|config| {
+        config.intake = vec![rule(Some(german.clone()), Some("invoice"), "billing")]
     });
     let mut open = acd.open_command("a");
     open.language = Some(german);
@@ -363,8 +364,8 @@ fn wrap_up_has_five_modes() {
             acd.submit(Command::Close(close)).unwrap();
             id
         };
-        let set = |plan: &mut types::routing_config::RoutingConfig| {
-            plan.queues.get_mut(&queue("sales")).unwrap().wrap_up = mode
+        let set = |config: &mut types::routing_config::RoutingConfig| {
+            config.queues.get_mut(&queue("sales")).unwrap().wrap_up = mode
         };
         let mut acd = TestAcd::with(set);
         let id = closing(&mut acd);
@@ -398,7 +399,8 @@ fn customer_message_resumes_held_conversation_atomically() {
 
 #[test]
 fn held_conversation_of_full_agent_is_requeued_for_that_agent() {
-    let mut acd = TestAcd::with(|plan| plan.agents.get_mut(&agent("ana")).unwrap().capacity = 25);
+    let mut acd =
+        TestAcd::with(|config| config.agents.get_mut(&agent("ana")).unwrap().capacity = 25);
     acd.log_in("ana");
     let held = acd.open_and_accept("zoe");
     let aged_from = acd.conversation(held).first_queued_at;
@@ -427,7 +429,8 @@ fn held_conversation_of_full_agent_is_requeued_for_that_agent() {
 
 #[test]
 fn resume_without_capacity_is_refused() {
-    let mut acd = TestAcd::with(|plan| plan.agents.get_mut(&agent("ana")).unwrap().capacity = 25);
+    let mut acd =
+        TestAcd::with(|config| config.agents.get_mut(&agent("ana")).unwrap().capacity = 25);
     acd.log_in("ana");
     let held = acd.open_and_accept("zoe");
     acd.hold(held).unwrap();

@@ -17,9 +17,9 @@ use types::routing_config::{AgentCost, Pool, Priority, Residency};
 /// Returns two test cells in which using an agent of the west cell has a penalty of 1 s of waiting,
 /// and agent ana another 20 s. Signs ana in first, then `others`.
 fn with_ana(others: &[&str]) -> CellPair {
-    let mut pair = CellPair::with(|plan| {
-        plan.agents.get_mut(&agent("ana")).unwrap().tier = 2;
-        let sales = plan.queues.get_mut(&queue("sales")).unwrap();
+    let mut pair = CellPair::with(|config| {
+        config.agents.get_mut(&agent("ana")).unwrap().tier = 2;
+        let sales = config.queues.get_mut(&queue("sales")).unwrap();
         sales.local_wait_ms = 1_000;
         sales.costs = vec![AgentCost {
             agents: Expression::compile("tier == 2").unwrap(),
@@ -128,8 +128,8 @@ fn queued_remote_request_gets_agent_once_wait_covers_cost() {
 
 #[test]
 fn queued_remote_request_gets_agent_whose_reassignment_lowers_cost() {
-    let mut pair = CellPair::with(|plan| {
-        let sales = plan.queues.get_mut(&queue("sales")).unwrap();
+    let mut pair = CellPair::with(|config| {
+        let sales = config.queues.get_mut(&queue("sales")).unwrap();
         sales.costs = vec![AgentCost {
             agents: Expression::compile("pool == \"frontline\"").unwrap(),
             ms: 20_000,

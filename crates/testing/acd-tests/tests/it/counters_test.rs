@@ -7,7 +7,8 @@ use types::ids::CellTime;
 
 #[test]
 fn gauges_track_conversation_phases() {
-    let mut acd = TestAcd::with(|plan| plan.agents.get_mut(&agent("ana")).unwrap().capacity = 75);
+    let mut acd =
+        TestAcd::with(|config| config.agents.get_mut(&agent("ana")).unwrap().capacity = 75);
     acd.log_in("ana");
     let a = acd.open_and_accept("a");
     acd.open_and_accept("b");

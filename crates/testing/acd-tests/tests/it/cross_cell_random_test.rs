@@ -30,8 +30,8 @@ impl CrossCellRun {
     pub(super) fn new() -> Self {
         Self {
             // Transfers out of `billing` are followed by wrap-up, and those out of `sales` are not.
-            pair: CellPair::with(|plan| {
-                let billing = plan.queues.get_mut(&queue("billing")).unwrap();
+            pair: CellPair::with(|config| {
+                let billing = config.queues.get_mut(&queue("billing")).unwrap();
                 billing.wrap_up = types::routing_config::WrapUpMode::TimeBoxedWithoutExit;
             }),
             in_flight: Vec::new(),
@@ -188,9 +188,9 @@ impl CrossCellRun {
             (Phase::WrapUp(_), _) => drop(east.finish_wrap_up(id)),
             (Phase::Queued(_), 0) => {
                 let name = AGENTS[usize::from(b / 8) % AGENTS.len()];
-                let mut act = east.assign_command(id, name, b >= 128);
-                act.to.cell = Some(WEST);
-                drop(east.submit(Command::Assign(act)));
+                let mut command = east.assign_command(id, name, b >= 128);
+                command.to.cell = Some(WEST);
+                drop(east.submit(Command::Assign(command)));
             }
             (Phase::Queued(_), 1) => drop(east.requeue(id)),
             (_, 6) => drop(east.close_by(id, Actor::Customer)),

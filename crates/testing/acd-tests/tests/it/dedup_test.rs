@@ -103,7 +103,7 @@ fn request_ids_are_scoped_to_caller() {
 #[test]
 fn refusal_is_not_cached_and_retry_is_evaluated_again() {
     let mut acd =
-        TestAcd::with(|plan| plan.queues.get_mut(&queue("sales")).unwrap().waiting_max = 1);
+        TestAcd::with(|config| config.queues.get_mut(&queue("sales")).unwrap().waiting_max = 1);
     let first = acd.open("a");
     let open = acd.open_command("b");
     assert!(acd.submit(Command::Open(open.clone())).is_err());

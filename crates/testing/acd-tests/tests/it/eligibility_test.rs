@@ -14,14 +14,16 @@ fn setup(change: impl FnOnce(&mut RoutingConfig)) -> TestAcd {
     acd
 }
 
-fn agent_mut<'p>(plan: &'p mut RoutingConfig, name: &str) -> &'p mut AgentProfile {
-    plan.agents
+fn agent_mut<'p>(config: &'p mut RoutingConfig, name: &str) -> &'p mut AgentProfile {
+    config
+        .agents
         .get_mut(&agent(name))
         .expect("the agent should be configured")
 }
 
-fn sales(plan: &mut RoutingConfig) -> &mut QueueConfig {
-    plan.queues
+fn sales(config: &mut RoutingConfig) -> &mut QueueConfig {
+    config
+        .queues
         .get_mut(&queue("sales"))
         .expect("the sales queue should be configured")
 }
@@ -38,7 +40,7 @@ fn offered_agents(acd: &mut TestAcd, conversations: usize) -> Vec<String> {
 
 #[test]
 fn round_robin_rotates_starting_with_longest_idle() {
-    let mut acd = setup(|plan| sales(plan).strategy = Strategy::RoundRobin);
+    let mut acd = setup(|config| sales(config).strategy = Strategy::RoundRobin);
     assert_eq!(
         offered_agents(&mut acd, 5),
         ["ana", "ben", "cem", "ana", "ben"]
@@ -47,15 +49,17 @@ fn round_robin_rotates_starting_with_longest_idle() {
 
 #[test]
 fn best_skill_considers_only_required_skills() {
-    let mut acd = setup(|plan| {
-        sales(plan).strategy = Strategy::BestSkill;
-        sales(plan).requires = vec![Requirement::Skill(skill("law"), Level(2))];
+    let mut acd = setup(|config| {
+        sales(config).strategy = Strategy::BestSkill;
+        sales(config).requires = vec![Requirement::Skill(skill("law"), Level(2))];
         for (name, law) in [("ana", 2), ("ben", 4), ("cem", 3)] {
-            agent_mut(plan, name)
+            agent_mut(config, name)
                 .skills
                 .insert(skill("law"), Level(law));
         }
-        agent_mut(plan, "ana").skills.insert(skill("tax"), Level(5));
+        agent_mut(config, "ana")
+            .skills
+            .insert(skill("tax"), Level(5));
     });
     // Four chats use an agent's full capacity.
     let by = offered_agents(&mut acd, 9);
@@ -89,10 +93,10 @@ fn most_skilled_agent_is_preferred_after_overflow_drops_requirement() {
 
 #[test]
 fn tiers_are_offered_in_order() {
-    let mut acd = setup(|plan| {
-        sales(plan).strategy = Strategy::TierOrder;
-        agent_mut(plan, "ana").tier = 3;
-        agent_mut(plan, "ben").tier = 2;
+    let mut acd = setup(|config| {
+        sales(config).strategy = Strategy::TierOrder;
+        agent_mut(config, "ana").tier = 3;
+        agent_mut(config, "ben").tier = 2;
     });
     let by = offered_agents(&mut acd, 9);
     assert_eq!([&by[0], &by[4], &by[8]], ["cem", "ben", "ana"]);
@@ -101,9 +105,9 @@ fn tiers_are_offered_in_order() {
 #[test]
 fn weighted_strategy_trades_load_against_idle_time() {
     let weighted = |load_ms| {
-        let mut acd = setup(|plan| {
-            sales(plan).strategy = Strategy::Weighted;
-            sales(plan).weights.load_ms = load_ms;
+        let mut acd = setup(|config| {
+            sales(config).strategy = Strategy::Weighted;
+            sales(config).weights.load_ms = load_ms;
         });
         offered_agents(&mut acd, 4)
     };
@@ -122,16 +126,17 @@ fn sites_tiers_pools_and_conditions_restrict_eligibility() {
         Requirement::Pools([Pool::Reserve].into()),
         Requirement::Condition(Expression::compile("tags has \"refunds\"").unwrap()),
     ] {
-        let mut acd = setup(|plan| {
-            plan.sites
-                .insert(site("sha"), plan.sites[&site("fra")].clone());
+        let mut acd = setup(|config| {
+            config
+                .sites
+                .insert(site("sha"), config.sites[&site("fra")].clone());
             for name in ["ana", "ben", "cem"] {
-                agent_mut(plan, name).tier = 2;
+                agent_mut(config, name).tier = 2;
             }
-            let ben = agent_mut(plan, "ben");
+            let ben = agent_mut(config, "ben");
             (ben.site, ben.tier, ben.pool) = (site("sha"), 1, Pool::Reserve);
             ben.tags.insert("refunds".to_owned());
-            sales(plan).requires = vec![requirement.clone()];
+            sales(config).requires = vec![requirement.clone()];
         });
         assert_eq!(offered_agents(&mut acd, 1), ["ben"], "{requirement:?}");
     }
@@ -141,10 +146,12 @@ fn sites_tiers_pools_and_conditions_restrict_eligibility() {
 /// then nothing after 60 s. Only agent ana has the skill, at level 2.
 fn with_overflow() -> TestAcd {
     let law = |level| Requirement::Skill(skill("law"), Level(level));
-    TestAcd::with(|plan| {
-        agent_mut(plan, "ana").skills.insert(skill("law"), Level(2));
-        sales(plan).requires = vec![law(3)];
-        sales(plan).overflow = vec![
+    TestAcd::with(|config| {
+        agent_mut(config, "ana")
+            .skills
+            .insert(skill("law"), Level(2));
+        sales(config).requires = vec![law(3)];
+        sales(config).overflow = vec![
             OverflowStep {
                 after_ms: 30_000,
                 trigger: OverflowTrigger::default(),

@@ -38,18 +38,18 @@ fn exclusions(acd: &TestAcd, id: ConversationId) -> Vec<(String, Option<Exclusio
         .collect()
 }
 
-fn needs_law(plan: &mut RoutingConfig) {
+fn needs_law(config: &mut RoutingConfig) {
     let law = Requirement::Skill(skill("law"), Level(2));
-    plan.queues.get_mut(&queue("billing")).unwrap().requires = vec![law];
-    let ana = plan.agents.get_mut(&agent("ana")).unwrap();
+    config.queues.get_mut(&queue("billing")).unwrap().requires = vec![law];
+    let ana = config.agents.get_mut(&agent("ana")).unwrap();
     ana.skills.insert(skill("law"), Level(3));
 }
 
 #[test]
 fn wait_is_explained_by_staffing() {
-    let mut acd = TestAcd::with(|plan| {
-        needs_law(plan);
-        plan.agents.get_mut(&agent("ana")).unwrap().capacity = 25;
+    let mut acd = TestAcd::with(|config| {
+        needs_law(config);
+        config.agents.get_mut(&agent("ana")).unwrap().capacity = 25;
     });
     let id = acd.open_in("zoe", "billing");
     assert_eq!(explain_wait(&acd, id).causes, [WaitCause::NoAgentsLoggedIn]);
@@ -223,10 +223,10 @@ fn idle_explanation_lists_latest_eight_decisions_newest_first() {
 #[test]
 fn explanations_are_bounded() {
     let many = AGENTS_EXPLAINED_MAX + 6;
-    let mut acd = TestAcd::with(|plan| {
+    let mut acd = TestAcd::with(|config| {
         for n in 0..many {
             let name = format!("x{n}");
-            plan.agents.insert(agent(&name), agent_config(&name, 10));
+            config.agents.insert(agent(&name), agent_config(&name, 10));
         }
     });
     for n in 0..many {
@@ -253,9 +253,9 @@ fn explanations_are_bounded() {
 #[test]
 fn routing_decision_lists_top_four_candidates_and_appears_in_their_explanations() {
     let names = ["ana", "ben", "cem", "dea", "eva"];
-    let mut acd = TestAcd::with(|plan| {
+    let mut acd = TestAcd::with(|config| {
         let more = names.map(|name| (agent(name), agent_config(name, 100)));
-        plan.agents.extend(more);
+        config.agents.extend(more);
     });
     for name in names {
         acd.log_in(name);
@@ -282,14 +282,15 @@ fn routing_decision_lists_top_four_candidates_and_appears_in_their_explanations(
 #[test]
 fn routing_decision_shows_current_capacity_when_rank_is_unchanged() {
     let with_capacity = |capacity| {
-        let mut plan = test_config();
-        let rules = plan.queues.get_mut(&queue("sales")).unwrap();
+        let mut config = test_config();
+        let rules = config.queues.get_mut(&queue("sales")).unwrap();
         rules.strategy = Strategy::LeastLoad;
-        plan.agents
+        config
+            .agents
             .insert(agent("ana"), agent_config("ana", capacity));
-        plan
+        config
     };
-    let mut acd = TestAcd::with(|plan| *plan = with_capacity(100));
+    let mut acd = TestAcd::with(|config| *config = with_capacity(100));
     acd.log_in("ana");
     // This conversation keeps waiting, so the index of available agents for its routing class stays
     // alive.

@@ -100,21 +100,21 @@ fn keyword_rule_requires_matching_channel_and_config_version() {
 
 /// Returns a cell that routes gold customers in Frankfurt with at least three orders to `billing`.
 fn with_gold_customer_rule() -> TestAcd {
-    TestAcd::with(|plan| {
+    TestAcd::with(|config| {
         let levels = ["gold", "silver"].map(str::to_owned).into();
         let declared = [
             ("level", AttributeConfig::Listed(levels)),
             ("orders", AttributeConfig::Any(AttributeType::Number)),
         ];
         let declared = declared.map(|(name, values)| (AttributeId::new(name).unwrap(), values));
-        plan.attributes = declared.into();
+        config.attributes = declared.into();
         let required = [("level", "gold"), ("orders", "3.."), ("region", "fra")];
         let required = required.map(|(name, value)| (name.to_owned(), vec![value.to_owned()]));
         let words = IntakeCriteria {
             attributes: required.into(),
             ..IntakeCriteria::default()
         };
-        plan.intake = vec![IntakeRule {
+        config.intake = vec![IntakeRule {
             criteria: Some(Box::new(words)),
             ..IntakeRule::catch_all(queue("billing"))
         }];
@@ -130,21 +130,21 @@ fn attribute(name: &str, value: &str) -> CustomerAttribute {
 
 #[test]
 fn intake_rule_can_combine_conditions() {
-    let mut acd = TestAcd::with(|plan| {
+    let mut acd = TestAcd::with(|config| {
         let declared = [
             ("level", AttributeConfig::Listed(vec!["gold".to_owned()])),
             ("orders", AttributeConfig::Any(AttributeType::Number)),
         ];
         let declared = declared.map(|(name, values)| (AttributeId::new(name).unwrap(), values));
-        plan.attributes = declared.into();
-        plan.languages = [(LanguageId::new("en").unwrap(), "English".to_owned())].into();
+        config.attributes = declared.into();
+        config.languages = [(LanguageId::new("en").unwrap(), "English".to_owned())].into();
         let source = "language == \"en\" and not topics has \"survey\" \
                       and (customer.level has \"gold\" or number.orders >= 3)";
         let words = IntakeCriteria {
             condition: Some(Expression::compile(source).unwrap()),
             ..IntakeCriteria::default()
         };
-        plan.intake = vec![IntakeRule {
+        config.intake = vec![IntakeRule {
             criteria: Some(Box::new(words)),
             ..IntakeRule::catch_all(queue("billing"))
         }];
@@ -202,12 +202,14 @@ fn undeclared_attribute_is_dropped_and_noted_in_routing_decision() {
             .find_map(|one| one.directive.as_ref());
         assert_eq!(*directive.unwrap().reason, *format!("{name} = {value}"));
         // A retry is still recognized after a new configuration declares the attribute.
-        let mut plan = RoutingConfig::clone(acd.state().routing_config().unwrap());
+        let mut config = RoutingConfig::clone(acd.state().routing_config().unwrap());
         let any = AttributeConfig::Any(AttributeType::Text);
-        plan.attributes.insert(AttributeId::new(name).unwrap(), any);
-        plan.intake.clear();
+        config
+            .attributes
+            .insert(AttributeId::new(name).unwrap(), any);
+        config.intake.clear();
         let next = acd.state().meta().config_version.0 + 1;
-        acd.activate_config(next, plan);
+        acd.activate_config(next, config);
         let again = acd.opened(open);
         assert_eq!((again.conversation, again.existing), (id, false));
         acd = with_gold_customer_rule();
@@ -228,8 +230,8 @@ fn oversized_customer_attribute_is_refused() {
 
 #[test]
 fn routing_hook_overrides_only_the_fields_it_sets() {
-    let mut acd = TestAcd::with(|plan| {
-        plan.intake = vec![IntakeRule {
+    let mut acd = TestAcd::with(|config| {
+        config.intake = vec![IntakeRule {
             priority: Some(Priority::Background),
             boost_ms: 10_000,
             ..IntakeRule::catch_all(queue("billing"))
@@ -283,8 +285,8 @@ fn routing_hook_overrides_only_the_fields_it_sets() {
 #[test]
 fn language_rule_matches_regional_variants() {
     let english = |text: &str| LanguageId::new(text).unwrap();
-    let mut acd = TestAcd::with(|plan| {
-        plan.intake = vec![IntakeRule {
+    let mut acd = TestAcd::with(|config| {
+        config.intake = vec![IntakeRule {
             language: Some(english("en")),
             ..IntakeRule::catch_all(queue("billing"))
         }];

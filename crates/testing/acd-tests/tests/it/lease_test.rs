@@ -11,7 +11,13 @@ use types::ids::*;
 use types::routing_config::{ChannelConfig, CustomerAttribute, OnAgentLost};
 
 fn with_lost_policy(policy: OnAgentLost) -> TestAcd {
-    TestAcd::with(|plan| plan.queues.get_mut(&queue("sales")).unwrap().on_agent_lost = policy)
+    TestAcd::with(|config| {
+        config
+            .queues
+            .get_mut(&queue("sales"))
+            .unwrap()
+            .on_agent_lost = policy
+    })
 }
 
 #[test]
@@ -191,13 +197,15 @@ fn notify_policy_warns_once_and_keeps_conversation() {
 
 #[test]
 fn lost_timeout_is_per_queue() {
-    let mut acd = TestAcd::with(|plan| {
-        plan.queues
+    let mut acd = TestAcd::with(|config| {
+        config
+            .queues
             .get_mut(&queue("sales"))
             .unwrap()
             .timers
             .agent_lost_ms = 60_000;
-        plan.queues
+        config
+            .queues
             .get_mut(&queue("billing"))
             .unwrap()
             .timers
@@ -236,9 +244,9 @@ fn lease_during_outage(acd: &mut TestAcd, name: &str, state: LeaseState) {
 /// Returns a cell in which agent ana has one conversation in `sales` and one in `billing`. The
 /// queues tolerate an unresponsive agent for `sales_ms` and 100 s, respectively.
 fn two_queues(sales_ms: u64) -> (TestAcd, [ConversationId; 2]) {
-    let mut acd = TestAcd::with(|plan| {
+    let mut acd = TestAcd::with(|config| {
         for (name, ms) in [("sales", sales_ms), ("billing", 100_000)] {
-            let rules = plan.queues.get_mut(&queue(name)).unwrap();
+            let rules = config.queues.get_mut(&queue(name)).unwrap();
             rules.timers.agent_lost_ms = ms;
         }
     });
@@ -351,8 +359,8 @@ fn lease_for_other_session_is_ignored() {
 
 #[test]
 fn lost_agent_keeps_work_of_queue_with_longer_timeout() {
-    let mut acd = TestAcd::with(|plan| {
-        let billing = plan.queues.get_mut(&queue("billing")).unwrap();
+    let mut acd = TestAcd::with(|config| {
+        let billing = config.queues.get_mut(&queue("billing")).unwrap();
         billing.timers.agent_lost_ms = 15_000;
     });
     acd.log_in("ana");
@@ -385,7 +393,7 @@ fn resuming_held_work_respects_exclusive_channels_and_count_limits() {
             sales.on_agent_lost = OnAgentLost::Hold;
             config
         };
-        let mut acd = TestAcd::with(|plan| *plan = config());
+        let mut acd = TestAcd::with(|routing_config| *routing_config = config());
         acd.log_in("ana");
         let first = acd.open_on("a", "app");
         acd.accept(first);
@@ -484,8 +492,8 @@ fn held_conversation_is_requeued_after_15_seconds_of_site_outage() {
 
 #[test]
 fn site_outage_cuts_short_lost_timeout_of_held_conversation() {
-    let mut acd = TestAcd::with(|plan| {
-        let billing = plan.queues.get_mut(&queue("billing")).unwrap();
+    let mut acd = TestAcd::with(|config| {
+        let billing = config.queues.get_mut(&queue("billing")).unwrap();
         billing.timers.agent_lost_ms = 15_000;
     });
     acd.log_in("ana");
@@ -505,10 +513,10 @@ fn site_outage_cuts_short_lost_timeout_of_held_conversation() {
 
 #[test]
 fn agent_who_returns_in_time_keeps_held_conversation() {
-    let mut acd = TestAcd::with(|plan| {
-        let sales = plan.queues.get_mut(&queue("sales")).unwrap();
+    let mut acd = TestAcd::with(|config| {
+        let sales = config.queues.get_mut(&queue("sales")).unwrap();
         sales.timers.agent_lost_ms = 120_000;
-        let billing = plan.queues.get_mut(&queue("billing")).unwrap();
+        let billing = config.queues.get_mut(&queue("billing")).unwrap();
         billing.timers.agent_lost_ms = 60_000;
     });
     acd.log_in("ana");

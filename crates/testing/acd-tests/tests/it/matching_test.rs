@@ -20,9 +20,9 @@ fn oldest_conversation_of_class_is_offered_first() {
 
 #[test]
 fn priority_outranks_age() {
-    let mut acd = TestAcd::with(|plan| {
-        plan.queues.get_mut(&queue("billing")).unwrap().priority = Priority::Emergency;
-        plan.agents.get_mut(&agent("ana")).unwrap().capacity = 25;
+    let mut acd = TestAcd::with(|config| {
+        config.queues.get_mut(&queue("billing")).unwrap().priority = Priority::Emergency;
+        config.agents.get_mut(&agent("ana")).unwrap().capacity = 25;
     });
     let old = acd.open_in("a", "sales");
     acd.wait_ms(3_600_000);
@@ -36,7 +36,7 @@ fn priority_outranks_age() {
 fn boost_overtakes_only_within_boost_difference() {
     for (apart_ms, swapped) in [(2_999, true), (3_000, false), (5_000, false)] {
         let mut acd =
-            TestAcd::with(|plan| plan.agents.get_mut(&agent("ana")).unwrap().capacity = 25);
+            TestAcd::with(|config| config.agents.get_mut(&agent("ana")).unwrap().capacity = 25);
         let mut first = acd.open_command("a");
         first.boost_ms = 1_000;
         let first = acd.opened(first).conversation;
@@ -70,20 +70,20 @@ fn a_boost_is_capped_by_its_queue() {
 /// Returns a cell that gives a head start in the queue of `rule_ms` to the topic `flights` and of
 /// `account_ms` to the channel account `app`. Agent ana has capacity for one conversation.
 fn with_boosts(rule_ms: u64, account_ms: u64) -> TestAcd {
-    TestAcd::with(|plan| {
-        plan.intake = vec![IntakeRule {
+    TestAcd::with(|config| {
+        config.intake = vec![IntakeRule {
             topic: Some("flights".into()),
             boost_ms: rule_ms,
             ..IntakeRule::catch_all(queue("sales"))
         }];
-        for (name, account) in &mut plan.channel_accounts {
+        for (name, account) in &mut config.channel_accounts {
             account.boost_ms = if name.as_str() == "app" {
                 account_ms
             } else {
                 0
             };
         }
-        plan.agents.get_mut(&agent("ana")).unwrap().capacity = 25;
+        config.agents.get_mut(&agent("ana")).unwrap().capacity = 25;
     })
 }
 
@@ -155,13 +155,13 @@ fn rule_account_and_command_boosts_add_up_to_cap() {
 /// Builds the reference scenario for agent ranking: agents a, b, c and d, with a chat cost of 20
 /// units.
 fn ranking_scenario(strategy: Strategy) -> TestAcd {
-    let mut acd = TestAcd::with(|plan| {
-        plan.channels.get_mut(&channel("web")).unwrap().cost = 20;
+    let mut acd = TestAcd::with(|config| {
+        config.channels.get_mut(&channel("web")).unwrap().cost = 20;
         let capacities = [("a", 100), ("b", 80), ("c", 100), ("d", 60)];
-        plan.agents = capacities
+        config.agents = capacities
             .map(|(name, capacity)| (agent(name), agent_config(name, capacity)))
             .into();
-        let sales = plan.queues.get_mut(&queue("sales")).unwrap();
+        let sales = config.queues.get_mut(&queue("sales")).unwrap();
         sales.strategy = strategy;
         sales.timers.wrap_up_ms = 0;
     });
@@ -273,8 +273,8 @@ fn busy_agents_rank_after_idle_agents() {
         Strategy::TierOrder,
     ];
     for strategy in strategies {
-        let mut acd = TestAcd::with(|plan| {
-            plan.queues.get_mut(&queue("sales")).unwrap().strategy = strategy;
+        let mut acd = TestAcd::with(|config| {
+            config.queues.get_mut(&queue("sales")).unwrap().strategy = strategy;
         });
         for name in ["cem", "ben", "ana"] {
             acd.log_in(name);
@@ -308,15 +308,17 @@ fn status_change_decline_and_expiry_do_not_reset_idle_time() {
 
 #[test]
 fn agent_without_skill_gets_no_offer() {
-    let mut acd = TestAcd::with(|plan| {
+    let mut acd = TestAcd::with(|config| {
         let law = Requirement::Skill(skill("law"), Level(3));
-        plan.queues.get_mut(&queue("sales")).unwrap().requires = vec![law];
-        plan.agents
+        config.queues.get_mut(&queue("sales")).unwrap().requires = vec![law];
+        config
+            .agents
             .get_mut(&agent("ana"))
             .unwrap()
             .skills
             .insert(skill("law"), Level(2));
-        plan.agents
+        config
+            .agents
             .get_mut(&agent("ben"))
             .unwrap()
             .skills
@@ -331,9 +333,9 @@ fn agent_without_skill_gets_no_offer() {
 
 #[test]
 fn agent_of_two_queues_gets_oldest_conversation_of_either() {
-    let mut acd = TestAcd::with(|plan| {
-        plan.queues.get_mut(&queue("billing")).unwrap().strategy = Strategy::LeastLoad;
-        plan.agents.get_mut(&agent("ana")).unwrap().capacity = 25;
+    let mut acd = TestAcd::with(|config| {
+        config.queues.get_mut(&queue("billing")).unwrap().strategy = Strategy::LeastLoad;
+        config.agents.get_mut(&agent("ana")).unwrap().capacity = 25;
     });
     let billing = acd.open_in("a", "billing");
     acd.now_ms += 1;
@@ -346,7 +348,7 @@ fn agent_of_two_queues_gets_oldest_conversation_of_either() {
 #[test]
 fn one_entry_makes_at_most_64_matches_and_reports_more_due() {
     let mut acd =
-        TestAcd::with(|plan| plan.agents.get_mut(&agent("ana")).unwrap().capacity = 25 * 150);
+        TestAcd::with(|config| config.agents.get_mut(&agent("ana")).unwrap().capacity = 25 * 150);
     for n in 0..150 {
         acd.open(&format!("c{n}"));
     }

@@ -207,9 +207,9 @@ fn two_consecutive_misses_mark_agent_not_responding_until_they_act() {
 
 #[test]
 fn offer_expiring_while_edge_is_unreachable_is_not_a_miss() {
-    let mut acd = TestAcd::with(|plan| {
+    let mut acd = TestAcd::with(|config| {
         let one_offer_each = |name: &str| (agent(name), agent_config(name, 25));
-        plan.agents = [one_offer_each("ana"), one_offer_each("ben")].into();
+        config.agents = [one_offer_each("ana"), one_offer_each("ben")].into();
     });
     acd.log_in("ana");
     acd.log_in("ben");
@@ -233,8 +233,9 @@ fn offer_expiring_while_edge_is_unreachable_is_not_a_miss() {
 
 #[test]
 fn missed_offer_backoff_doubles_up_to_limit() {
-    let mut acd = TestAcd::with(|plan| {
-        plan.queues
+    let mut acd = TestAcd::with(|config| {
+        config
+            .queues
             .get_mut(&queue("sales"))
             .unwrap()
             .timers
@@ -288,8 +289,8 @@ fn offer_acked_in_time_and_unanswered_is_a_miss() {
 #[test]
 fn expiry_spike_stops_counting_misses_and_raises_one_alarm() {
     let names: Vec<String> = (0..14).map(|n| format!("a{n:02}")).collect();
-    let mut acd = TestAcd::with(|plan| {
-        plan.agents = names
+    let mut acd = TestAcd::with(|config| {
+        config.agents = names
             .iter()
             .map(|name| (agent(name), agent_config(name, 25)))
             .collect();
@@ -356,8 +357,8 @@ fn routing_decisions_explain_choice_and_exclusions() {
 
 #[test]
 fn expiry_spike_ends_after_a_minute() {
-    let mut acd = TestAcd::with(|plan| {
-        plan.policy.expiry_spike_min = 2;
+    let mut acd = TestAcd::with(|config| {
+        config.policy.expiry_spike_min = 2;
     });
     for name in ["ana", "ben"] {
         acd.log_in(name);
@@ -393,8 +394,8 @@ fn offers_expiring_together_count_as_one_miss() {
 #[test]
 fn offer_made_before_backoff_is_not_a_second_miss() {
     for (backoff_ms, later_ms) in [(10_000, 5_000), (1_000, 15_000)] {
-        let mut acd = TestAcd::with(|plan| {
-            let sales = plan.queues.get_mut(&queue("sales")).unwrap();
+        let mut acd = TestAcd::with(|config| {
+            let sales = config.queues.get_mut(&queue("sales")).unwrap();
             sales.timers.missed_offer_backoff_ms = backoff_ms;
         });
         acd.log_in("ana");
@@ -420,10 +421,10 @@ fn offer_made_before_backoff_is_not_a_second_miss() {
 fn expiry_spike_starts_above_30_percent() {
     let (expiries, accepts) = (15, 35);
     for (accepted, spikes) in [(accepts, false), (accepts - 1, true)] {
-        let mut acd = TestAcd::with(|plan| {
+        let mut acd = TestAcd::with(|config| {
             let mut ana = agent_config("ana", 10_000);
             ana.display_name = "Ana".into();
-            plan.agents = [(agent("ana"), ana)].into();
+            config.agents = [(agent("ana"), ana)].into();
         });
         acd.log_in("ana");
         let ids: Vec<_> = (0..expiries + accepted)

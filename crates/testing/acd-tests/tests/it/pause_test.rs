@@ -16,7 +16,8 @@ fn offered_now(acd: &TestAcd) -> Vec<ConversationId> {
 
 #[test]
 fn paused_queue_makes_no_offers_and_resumes_in_order() {
-    let mut acd = TestAcd::with(|plan| plan.agents.get_mut(&agent("ana")).unwrap().capacity = 50);
+    let mut acd =
+        TestAcd::with(|config| config.agents.get_mut(&agent("ana")).unwrap().capacity = 50);
     let mut ids = Vec::new();
     for customer in ["a", "b", "c"] {
         ids.push(acd.open(customer));
@@ -71,7 +72,8 @@ fn paused_queue_refuses_opens_and_transfers_with_configured_text() {
 
 #[test]
 fn open_offers_survive_pause_but_are_not_reoffered() {
-    let mut acd = TestAcd::with(|plan| plan.agents.get_mut(&agent("ana")).unwrap().capacity = 25);
+    let mut acd =
+        TestAcd::with(|config| config.agents.get_mut(&agent("ana")).unwrap().capacity = 25);
     acd.log_in("ana");
     let first = acd.open("a");
     acd.log_in("ben");
@@ -239,8 +241,8 @@ fn apply_unchecked(acd: &mut TestAcd, command: Command) {
 #[test]
 fn long_queue_is_parked_in_batches_and_resumes_in_order() {
     let waiting = 2 * RECLASS_MAX + 100;
-    let mut acd = TestAcd::with(|plan| {
-        plan.queues.get_mut(&queue("sales")).unwrap().waiting_max = 10_000;
+    let mut acd = TestAcd::with(|config| {
+        config.queues.get_mut(&queue("sales")).unwrap().waiting_max = 10_000;
     });
     for n in 0..waiting {
         let mut open = acd.open_command(&format!("c{n}"));

@@ -137,7 +137,7 @@ fn resolve(acd: &mut TestAcd, step: &Step) -> Command {
         }
         21 => Command::ActivateRoutingConfig(VersionedRoutingConfig {
             version: RoutingConfigVersion(acd.state().meta().config_version.0 + 1),
-            plan: std::sync::Arc::new(random_config(u16::from_le_bytes([step.a, step.b]))),
+            config: std::sync::Arc::new(random_config(u16::from_le_bytes([step.a, step.b]))),
         }),
         22 => Command::LeaderStarted(LeaderStarted {
             wall_ms: 0,
@@ -391,13 +391,13 @@ fn run_with_coverage(
     steps: &[Step],
     coverage: &mut Coverage,
 ) -> (TestAcd, Vec<Entry>, Vec<Applied>) {
-    let mut acd = TestAcd::with(|plan| *plan = random_config(4));
+    let mut acd = TestAcd::with(|config| *config = random_config(4));
     let first = Entry {
         at: CellTime(1_000_000),
         wall_ms: 1_700_001_000_000,
         command: Command::ActivateRoutingConfig(VersionedRoutingConfig {
             version: RoutingConfigVersion(1),
-            plan: std::sync::Arc::new(random_config(4)),
+            config: std::sync::Arc::new(random_config(4)),
         }),
     };
     acd.cell = Cell::new(CELL);
@@ -481,17 +481,17 @@ fn runner(cases: u32) -> TestRunner {
 
 #[test]
 fn every_invariant_holds_after_every_step_of_any_interleaving() {
-    let plans = std::cell::Cell::new(0);
+    let version_max = std::cell::Cell::new(0);
     let coverage = RefCell::new(Coverage::default());
     runner(CASES)
         .run(&steps(80..260), |steps| {
             let (acd, _, _) = run_with_coverage(&steps, &mut coverage.borrow_mut());
-            plans.set(plans.get().max(acd.state().meta().config_version.0));
+            version_max.set(version_max.get().max(acd.state().meta().config_version.0));
             Ok(())
         })
         .unwrap();
     assert!(
-        plans.get() > CONFIG_VERSIONS_MIN,
+        version_max.get() > CONFIG_VERSIONS_MIN,
         "no run changed the configuration often enough"
     );
     let Coverage { fired, compared } = coverage.into_inner();

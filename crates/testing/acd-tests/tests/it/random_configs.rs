@@ -8,9 +8,9 @@ use types::expression::Expression;
 use types::routing_config::*;
 
 pub(super) fn random_config(n: u16) -> RoutingConfig {
-    let mut plan = test_config();
-    plan.agents.insert(agent("dea"), agent_config("dea", 50));
-    for (at, (_, profile)) in plan.agents.iter_mut().enumerate() {
+    let mut config = test_config();
+    config.agents.insert(agent("dea"), agent_config("dea", 50));
+    for (at, (_, profile)) in config.agents.iter_mut().enumerate() {
         if at.is_multiple_of(2) {
             profile
                 .skills
@@ -23,12 +23,12 @@ pub(super) fn random_config(n: u16) -> RoutingConfig {
         };
     }
     if n & 8 != 0 {
-        plan.agents.remove(&agent("dea"));
+        config.agents.remove(&agent("dea"));
     }
     if n & 16 != 0 {
-        plan.queues.remove(&queue("billing"));
+        config.queues.remove(&queue("billing"));
     }
-    if let Some(billing) = plan.queues.get_mut(&queue("billing")) {
+    if let Some(billing) = config.queues.get_mut(&queue("billing")) {
         billing.requires = vec![Requirement::Skill(skill("law"), Level(2))];
         billing.strategy = Strategy::LeastLoad;
         billing.simultaneous_offers = 2;
@@ -39,7 +39,7 @@ pub(super) fn random_config(n: u16) -> RoutingConfig {
         // one conversation and keep the other.
         billing.timers.agent_lost_ms = 90_000;
     }
-    let sales = plan.queues.get_mut(&queue("sales")).unwrap();
+    let sales = config.queues.get_mut(&queue("sales")).unwrap();
     sales.paused = n & 32 != 0;
     sales.wrap_up = if n & 64 != 0 {
         WrapUpMode::Mandatory
@@ -48,7 +48,7 @@ pub(super) fn random_config(n: u16) -> RoutingConfig {
     };
     sales.simultaneous_offers = if n & 512 != 0 { 3 } else { 1 };
     if n & 128 != 0 {
-        plan.policy.login_ramp_up_ms = 5_000;
+        config.policy.login_ramp_up_ms = 5_000;
         sales.sticky = Some(StickyRouting {
             within_ms: 86_400_000,
             wait_ms: 10_000,
@@ -67,15 +67,15 @@ pub(super) fn random_config(n: u16) -> RoutingConfig {
         sales.costs = vec![lawyers_cost()];
     }
     if n & 8_192 != 0 {
-        plan.agents.get_mut(&agent("ben")).unwrap().site = site("muc");
-        let accounts = plan.channel_accounts.values_mut().take(2);
+        config.agents.get_mut(&agent("ben")).unwrap().site = site("muc");
+        let accounts = config.channel_accounts.values_mut().take(2);
         accounts
             .for_each(|account| account.residency = Residency::restricted_to([site("fra")].into()));
     }
     if n & 512 != 0 && n & 1024 != 0 {
-        plan.queues.remove(&queue("sales"));
+        config.queues.remove(&queue("sales"));
     }
-    plan
+    config
 }
 
 /// Returns the routing penalty that other cells incur for using an agent with the skill `law` at

@@ -87,8 +87,8 @@ fn offer_is_rescinded_without_a_miss_when_agents_cell_is_unreachable() {
 
 #[test]
 fn held_work_resumes_when_unreachable_cell_returns() {
-    let mut pair = CellPair::with(|plan| {
-        for queue in plan.queues.values_mut() {
+    let mut pair = CellPair::with(|config| {
+        for queue in config.queues.values_mut() {
             queue.on_agent_lost = OnAgentLost::Hold;
         }
     });
@@ -133,8 +133,8 @@ fn held_conversation_awaiting_reply_is_requeued_when_agents_cell_is_unreachable(
 
 #[test]
 fn hold_persists_while_cell_is_unreachable_if_awaiting_customer_or_by_policy() {
-    let keeps = CellPair::with(|plan| {
-        for queue in plan.queues.values_mut() {
+    let keeps = CellPair::with(|config| {
+        for queue in config.queues.values_mut() {
             queue.on_agent_lost = OnAgentLost::Hold;
         }
     });

@@ -16,8 +16,8 @@ use types::routing_config::OnAgentLost;
 /// Returns a cell pair in which ana in the west cell is lost and the east cell keeps her
 /// conversations on hold, one for each of `customers`.
 fn with_ana_lost(customers: &[&str]) -> (CellPair, Vec<ConversationId>) {
-    let mut pair = CellPair::with(|plan| {
-        for queue in plan.queues.values_mut() {
+    let mut pair = CellPair::with(|config| {
+        for queue in config.queues.values_mut() {
             queue.on_agent_lost = OnAgentLost::Hold;
         }
     });
@@ -141,8 +141,8 @@ fn held_conversation_awaiting_customer_survives_remote_agents_new_login() {
 
 #[test]
 fn per_queue_lost_timeout_applies_to_remote_agent_in_quiet_cell() {
-    let mut pair = CellPair::with(|plan| {
-        let sales = plan.queues.get_mut(&queue("sales")).unwrap();
+    let mut pair = CellPair::with(|config| {
+        let sales = config.queues.get_mut(&queue("sales")).unwrap();
         sales.timers.agent_lost_ms = 15_000;
     });
     pair.west.log_in("ana");
@@ -196,8 +196,8 @@ fn count_owner_lost_warnings(pair: &mut CellPair) -> usize {
 
 #[test]
 fn remote_owner_lost_twice_triggers_two_warnings() {
-    let mut pair = CellPair::with(|plan| {
-        for queue in plan.queues.values_mut() {
+    let mut pair = CellPair::with(|config| {
+        for queue in config.queues.values_mut() {
             queue.on_agent_lost = OnAgentLost::Notify;
         }
     });

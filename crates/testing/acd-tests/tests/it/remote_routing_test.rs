@@ -84,9 +84,9 @@ fn idle_slots_match_spare_agent_capacity() {
 
 #[test]
 fn idle_slots_respect_channel_and_agent_limits() {
-    let mut pair = CellPair::with(|plan| {
-        plan.channels.get_mut(&channel("web")).unwrap().count_max = Some(3);
-        let ben = plan.agents.get_mut(&agent("ben")).unwrap();
+    let mut pair = CellPair::with(|config| {
+        config.channels.get_mut(&channel("web")).unwrap().count_max = Some(3);
+        let ben = config.agents.get_mut(&agent("ben")).unwrap();
         ben.count_max = [(channel("web"), 1)].into();
     });
     let slots = |pair: &CellPair| {

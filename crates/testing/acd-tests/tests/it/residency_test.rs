@@ -14,11 +14,11 @@ use types::routing_config::*;
 
 /// Restricts customers of channel account `web` to the sites `fra` and `muc`. Agent ana works at
 /// site `fra`, and ben and cem work at site `iad`.
-fn restrict_residency(plan: &mut RoutingConfig) {
+fn restrict_residency(config: &mut RoutingConfig) {
     for name in ["ben", "cem"] {
-        plan.agents.get_mut(&agent(name)).unwrap().site = site("iad");
+        config.agents.get_mut(&agent(name)).unwrap().site = site("iad");
     }
-    let web = plan
+    let web = config
         .channel_accounts
         .get_mut(&AccountId::new("web").unwrap());
     web.unwrap().residency = fra_and_muc();
@@ -106,9 +106,9 @@ fn transfer_to_agent_outside_residency_is_refused() {
 
 #[test]
 fn remote_cell_enforces_residency_missing_from_its_own_config() {
-    let mut pair = CellPair::with(|plan| {
+    let mut pair = CellPair::with(|config| {
         for name in ["ben", "cem"] {
-            plan.agents.get_mut(&agent(name)).unwrap().site = site("iad");
+            config.agents.get_mut(&agent(name)).unwrap().site = site("iad");
         }
     });
     let mut restricted = test_config();
@@ -174,8 +174,8 @@ fn queued_remote_request_respects_residency() {
 
 #[test]
 fn new_residency_applies_to_waiting_work_and_last_agent_routing() {
-    let mut acd = TestAcd::with(|plan| {
-        let sales = plan.queues.get_mut(&queue("sales")).unwrap();
+    let mut acd = TestAcd::with(|config| {
+        let sales = config.queues.get_mut(&queue("sales")).unwrap();
         sales.sticky = Some(StickyRouting {
             within_ms: 86_400_000,
             wait_ms: 600_000,
@@ -240,8 +240,8 @@ fn new_residency_requeues_work_of_outside_agents_with_remark() {
 
 #[test]
 fn new_residency_requeues_work_of_removed_agent() {
-    let mut acd = TestAcd::with(|plan| {
-        plan.agents.get_mut(&agent("ben")).unwrap().site = site("iad");
+    let mut acd = TestAcd::with(|config| {
+        config.agents.get_mut(&agent("ben")).unwrap().site = site("iad");
     });
     acd.log_in("ben");
     let id = acd.open_and_accept("ann");
@@ -356,19 +356,20 @@ fn open_many(acd: &mut TestAcd, name: &str) {
 /// eve arrives after them.
 #[test]
 fn simultaneous_offers_respect_new_residency() {
-    let offers_to_two = |plan: &mut RoutingConfig| {
-        plan.queues
+    let offers_to_two = |config: &mut RoutingConfig| {
+        config
+            .queues
             .get_mut(&queue("sales"))
             .unwrap()
             .simultaneous_offers = 2;
-        let billing = plan.queues.get_mut(&queue("billing")).unwrap();
+        let billing = config.queues.get_mut(&queue("billing")).unwrap();
         billing.waiting_max = 5_000;
         billing.requires = vec![Requirement::Skill(skill("refunds"), Level(2))];
     };
-    let mut acd = TestAcd::with(|plan| {
-        offers_to_two(plan);
+    let mut acd = TestAcd::with(|config| {
+        offers_to_two(config);
         for name in ["ana", "ben"] {
-            plan.agents.get_mut(&agent(name)).unwrap().capacity = 25;
+            config.agents.get_mut(&agent(name)).unwrap().capacity = 25;
         }
     });
     acd.log_in("ana");
@@ -387,8 +388,8 @@ fn simultaneous_offers_respect_new_residency() {
 
 #[test]
 fn new_residency_applies_to_tail_of_long_queue() {
-    let mut acd = TestAcd::with(|plan| {
-        plan.queues.get_mut(&queue("sales")).unwrap().waiting_max = 5_000;
+    let mut acd = TestAcd::with(|config| {
+        config.queues.get_mut(&queue("sales")).unwrap().waiting_max = 5_000;
     });
     acd.log_in("ben");
     for customer in ["ann", "bob", "eve", "max"] {

@@ -9,8 +9,8 @@ use types::routing_config::{Priority, StickyCondition, StickyRouting};
 
 /// Returns a cell in which returning customers wait up to a minute for their last agent.
 fn sticky(only_if: StickyCondition) -> TestAcd {
-    TestAcd::with(|plan| {
-        for queue in plan.queues.values_mut() {
+    TestAcd::with(|config| {
+        for queue in config.queues.values_mut() {
             queue.sticky = Some(StickyRouting {
                 within_ms: 86_400_000,
                 wait_ms: 60_000,
@@ -118,8 +118,8 @@ fn last_agent_routing_applies_after_bot_hand_off() {
 
 #[test]
 fn intake_priority_survives_transfer() {
-    let mut acd = TestAcd::with(|plan| {
-        plan.intake = vec![types::routing_config::IntakeRule {
+    let mut acd = TestAcd::with(|config| {
+        config.intake = vec![types::routing_config::IntakeRule {
             topic: Some("fraud".into()),
             priority: Some(Priority::Emergency),
             ..types::routing_config::IntakeRule::catch_all(queue("sales"))
@@ -138,7 +138,7 @@ fn intake_priority_survives_transfer() {
 
 /// Returns a cell that limits agents to one offer every ten seconds after they sign in.
 fn with_ramp_up() -> TestAcd {
-    TestAcd::with(|plan| plan.policy.login_ramp_up_ms = 10_000)
+    TestAcd::with(|config| config.policy.login_ramp_up_ms = 10_000)
 }
 
 /// Counts the conversations in `all` that are offered to or owned by agent `name`.

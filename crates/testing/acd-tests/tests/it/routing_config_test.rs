@@ -89,7 +89,7 @@ fn removed_agent_keeps_active_work_and_gets_no_more() {
 #[test]
 fn routing_classes_update_1024_per_entry_and_keep_order() {
     let mut acd =
-        TestAcd::with(|plan| plan.queues.get_mut(&queue("sales")).unwrap().waiting_max = 5_000);
+        TestAcd::with(|config| config.queues.get_mut(&queue("sales")).unwrap().waiting_max = 5_000);
     for n in 0..1_500 {
         let open = acd.open_command(&format!("c{n}"));
         acd.index += 1;
@@ -282,8 +282,12 @@ fn repinned_conversation_gets_deadlines_of_new_config() {
 
 #[test]
 fn many_config_changes_keep_queue_order() {
-    let mut acd = TestAcd::with(|plan| {
-        plan.queues.get_mut(&queue("sales")).unwrap().waiting_max = 5_000;
+    let mut acd = TestAcd::with(|routing_config| {
+        routing_config
+            .queues
+            .get_mut(&queue("sales"))
+            .unwrap()
+            .waiting_max = 5_000;
     });
     let ids: Vec<_> = (0..40).map(|n| acd.open(&format!("c{n}"))).collect();
     for version in 2..30 {
@@ -304,7 +308,7 @@ fn many_config_changes_keep_queue_order() {
 #[test]
 fn conversations_of_dropped_configs_are_repinned_1024_per_entry() {
     let mut acd =
-        TestAcd::with(|plan| plan.queues.get_mut(&queue("sales")).unwrap().waiting_max = 5_000);
+        TestAcd::with(|config| config.queues.get_mut(&queue("sales")).unwrap().waiting_max = 5_000);
     for n in 0..1_500 {
         let open = acd.open_command(&format!("c{n}"));
         acd.index += 1;
@@ -339,8 +343,12 @@ fn conversations_of_dropped_configs_are_repinned_1024_per_entry() {
 
 #[test]
 fn restored_queue_applies_new_rules_to_waiting_work() {
-    let mut acd = TestAcd::with(|plan| {
-        plan.queues.get_mut(&queue("billing")).unwrap().waiting_max = 5_000;
+    let mut acd = TestAcd::with(|config| {
+        config
+            .queues
+            .get_mut(&queue("billing"))
+            .unwrap()
+            .waiting_max = 5_000;
     });
     let ids: Vec<_> = (0..2)
         .map(|n| acd.open_in(&format!("c{n}"), "billing"))

@@ -121,7 +121,8 @@ fn agent_with_ending_shift_does_not_count_as_staffed() {
 
 #[test]
 fn personal_queue_is_released_when_shift_is_ending() {
-    let mut acd = TestAcd::with(|plan| plan.agents.get_mut(&agent("ben")).unwrap().capacity = 25);
+    let mut acd =
+        TestAcd::with(|config| config.agents.get_mut(&agent("ben")).unwrap().capacity = 25);
     acd.log_in("ben");
     acd.open_and_accept("busy");
     acd.log_in("ana");

@@ -10,11 +10,11 @@ use types::ids::*;
 /// Returns a cell whose queues offer to `simultaneous_offers` agents simultaneously. Each agent has capacity
 /// for one conversation.
 fn with_simultaneous_offers(simultaneous_offers: u8) -> TestAcd {
-    TestAcd::with(|plan| {
-        for agent in plan.agents.values_mut() {
+    TestAcd::with(|config| {
+        for agent in config.agents.values_mut() {
             agent.capacity = 25;
         }
-        for queue in plan.queues.values_mut() {
+        for queue in config.queues.values_mut() {
             queue.simultaneous_offers = simultaneous_offers;
         }
     })

@@ -63,13 +63,13 @@ fn snapshot_without_metadata_or_config_is_rejected() {
 
 #[test]
 fn restored_replica_quarantines_in_same_order_as_original() {
-    let mut acd = TestAcd::with(|plan| {
+    let mut acd = TestAcd::with(|config| {
         let law = types::routing_config::Requirement::Skill(
             skill("law"),
             types::routing_config::Level(1),
         );
-        plan.queues.get_mut(&queue("billing")).unwrap().requires = vec![law];
-        let ana = plan.agents.get_mut(&agent("ana")).unwrap();
+        config.queues.get_mut(&queue("billing")).unwrap().requires = vec![law];
+        let ana = config.agents.get_mut(&agent("ana")).unwrap();
         ana.skills
             .insert(skill("law"), types::routing_config::Level(1));
     });

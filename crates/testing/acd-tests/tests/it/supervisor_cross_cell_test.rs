@@ -10,15 +10,15 @@ use types::routing_config::*;
 
 /// Makes `sales` require a skill that only ana has until overflow an hour later. Ben therefore gets
 /// its conversations only by direct assignment.
-fn require_law_skill(plan: &mut RoutingConfig) {
-    let sales = plan.queues.get_mut(&queue("sales")).unwrap();
+fn require_law_skill(config: &mut RoutingConfig) {
+    let sales = config.queues.get_mut(&queue("sales")).unwrap();
     sales.requires = vec![Requirement::Skill(skill("law"), Level(1))];
     sales.overflow = vec![OverflowStep {
         after_ms: 3_600_000,
         trigger: OverflowTrigger::default(),
         requires: Vec::new(),
     }];
-    let ana = plan.agents.get_mut(&agent("ana")).unwrap();
+    let ana = config.agents.get_mut(&agent("ana")).unwrap();
     ana.skills.insert(skill("law"), Level(1));
 }
 

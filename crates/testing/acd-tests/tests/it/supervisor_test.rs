@@ -56,7 +56,8 @@ fn declined_by_all(acd: &mut TestAcd, customer: &str) -> ConversationId {
 
 #[test]
 fn requeue_keeps_queue_position_and_excludes_agent() {
-    let mut acd = TestAcd::with(|plan| plan.agents.get_mut(&agent("ana")).unwrap().capacity = 25);
+    let mut acd =
+        TestAcd::with(|config| config.agents.get_mut(&agent("ana")).unwrap().capacity = 25);
     acd.log_in("ana");
     let id = acd.open_and_accept("zoe");
     acd.agent_sends(id, "hello");
@@ -168,9 +169,9 @@ fn assignment_bypasses_queue_order_and_keeps_position() {
 #[test]
 fn assignment_to_unavailable_or_unskilled_agent_is_refused() {
     let law = Requirement::Skill(skill("law"), Level(1));
-    let mut acd = TestAcd::with(|plan| {
-        plan.queues.get_mut(&queue("billing")).unwrap().requires = vec![law];
-        plan.agents.get_mut(&agent("ben")).unwrap().capacity = 10;
+    let mut acd = TestAcd::with(|config| {
+        config.queues.get_mut(&queue("billing")).unwrap().requires = vec![law];
+        config.agents.get_mut(&agent("ben")).unwrap().capacity = 10;
     });
     let id = acd.open("zoe");
     let billing = acd.open_in("yan", "billing");

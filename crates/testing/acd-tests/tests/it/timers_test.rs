@@ -156,7 +156,8 @@ fn waiting_alone_never_ends_a_conversation() {
 
 #[test]
 fn agent_preference_expires_and_others_get_offers() {
-    let mut acd = TestAcd::with(|plan| plan.agents.get_mut(&agent("ana")).unwrap().capacity = 25);
+    let mut acd =
+        TestAcd::with(|config| config.agents.get_mut(&agent("ana")).unwrap().capacity = 25);
     acd.log_in("ana");
     let held = acd.open_and_accept("zoe");
     acd.hold(held).unwrap();
@@ -304,8 +305,8 @@ fn first_reply_is_still_due_after_hold() {
     ];
     for cause in causes {
         for replied in [false, true] {
-            let mut acd = TestAcd::with(|plan| {
-                let sales = plan.queues.get_mut(&queue("sales")).unwrap();
+            let mut acd = TestAcd::with(|config| {
+                let sales = config.queues.get_mut(&queue("sales")).unwrap();
                 sales.on_agent_lost = OnAgentLost::Hold;
             });
             acd.log_in("ana");

@@ -54,7 +54,8 @@ fn transfer_to_agent_offers_only_to_that_agent_and_reserves_capacity() {
 
 #[test]
 fn transfer_to_unavailable_agent_is_refused_and_changes_nothing() {
-    let mut acd = TestAcd::with(|plan| plan.agents.get_mut(&agent("ben")).unwrap().capacity = 10);
+    let mut acd =
+        TestAcd::with(|config| config.agents.get_mut(&agent("ben")).unwrap().capacity = 10);
     acd.log_in("ana");
     let id = acd.open_and_accept("zoe");
     let by = acd.owner_actor(id);
@@ -98,10 +99,11 @@ fn transfer_to_unavailable_agent_is_refused_and_changes_nothing() {
 
 #[test]
 fn a_transfer_to_an_agent_without_the_skill_is_refused() {
-    let mut acd = TestAcd::with(|plan| {
+    let mut acd = TestAcd::with(|config| {
         let law = Requirement::Skill(skill("law"), Level(1));
-        plan.queues.get_mut(&queue("sales")).unwrap().requires = vec![law];
-        plan.agents
+        config.queues.get_mut(&queue("sales")).unwrap().requires = vec![law];
+        config
+            .agents
             .get_mut(&agent("ana"))
             .unwrap()
             .skills
@@ -123,7 +125,8 @@ fn a_transfer_to_an_agent_without_the_skill_is_refused() {
 
 #[test]
 fn transfer_with_wait_uses_personal_queue() {
-    let mut acd = TestAcd::with(|plan| plan.agents.get_mut(&agent("ben")).unwrap().capacity = 25);
+    let mut acd =
+        TestAcd::with(|config| config.agents.get_mut(&agent("ben")).unwrap().capacity = 25);
     acd.log_in("ana");
     let id = acd.open_and_accept("zoe");
     acd.not_ready("ana");
@@ -148,7 +151,8 @@ fn transfer_with_wait_uses_personal_queue() {
 
 #[test]
 fn personal_queue_is_released_when_agent_is_lost() {
-    let mut acd = TestAcd::with(|plan| plan.agents.get_mut(&agent("ben")).unwrap().capacity = 25);
+    let mut acd =
+        TestAcd::with(|config| config.agents.get_mut(&agent("ben")).unwrap().capacity = 25);
     acd.log_in("ana");
     let id = acd.open_and_accept("zoe");
     acd.not_ready("ana");
@@ -164,7 +168,7 @@ fn personal_queue_is_released_when_agent_is_lost() {
 #[test]
 fn a_transfer_into_a_paused_queue_is_refused_and_the_owner_stays() {
     let mut acd =
-        TestAcd::with(|plan| plan.queues.get_mut(&queue("billing")).unwrap().paused = true);
+        TestAcd::with(|config| config.queues.get_mut(&queue("billing")).unwrap().paused = true);
     acd.log_in("ana");
     let id = acd.open_and_accept("zoe");
     let by = acd.owner_actor(id);
@@ -219,7 +223,7 @@ fn waiting_for_agent_with_too_little_capacity_is_refused() {
         |ben| ben.count_max = [(channel("web"), 0)].into(),
     ];
     for change in changes {
-        let mut acd = TestAcd::with(|plan| change(plan.agents.get_mut(&agent("ben")).unwrap()));
+        let mut acd = TestAcd::with(|config| change(config.agents.get_mut(&agent("ben")).unwrap()));
         acd.log_in("ana");
         let id = acd.open_and_accept("zoe");
         acd.log_in("ben");
@@ -233,8 +237,12 @@ fn waiting_for_agent_with_too_little_capacity_is_refused() {
 
 #[test]
 fn capped_boost_is_restored_in_next_queue() {
-    let mut acd = TestAcd::with(|plan| {
-        plan.queues.get_mut(&queue("billing")).unwrap().boost_max_ms = 1_000;
+    let mut acd = TestAcd::with(|config| {
+        config
+            .queues
+            .get_mut(&queue("billing"))
+            .unwrap()
+            .boost_max_ms = 1_000;
     });
     let mut open = acd.open_command("zoe");
     open.boost_ms = 50_000;
@@ -248,15 +256,15 @@ fn capped_boost_is_restored_in_next_queue() {
 
 #[test]
 fn rule_and_account_boosts_survive_transfer_and_config_change() {
-    let boosting = |plan: &mut RoutingConfig| {
-        plan.intake = vec![IntakeRule {
+    let boosting = |config: &mut RoutingConfig| {
+        config.intake = vec![IntakeRule {
             boost_ms: 40_000,
             ..IntakeRule::catch_all(queue("sales"))
         }];
-        for account in plan.channel_accounts.values_mut() {
+        for account in config.channel_accounts.values_mut() {
             account.boost_ms = 5_000;
         }
-        plan.queues.get_mut(&queue("sales")).unwrap().boost_max_ms = 30_000;
+        config.queues.get_mut(&queue("sales")).unwrap().boost_max_ms = 30_000;
     };
     let mut acd = TestAcd::with(boosting);
     let id = acd.open("zoe");
@@ -324,8 +332,8 @@ fn transfer_with_wait_accepts_suspect_or_lost_agent() {
 
 #[test]
 fn personal_queue_counts_toward_queue_limit() {
-    let mut acd = TestAcd::with(|plan| {
-        plan.queues.get_mut(&queue("sales")).unwrap().waiting_max = 2;
+    let mut acd = TestAcd::with(|config| {
+        config.queues.get_mut(&queue("sales")).unwrap().waiting_max = 2;
     });
     acd.log_in("ana");
     let ids: Vec<_> = ["zoe", "yan", "xia"]

@@ -11,8 +11,8 @@ use types::ids::*;
 use types::routing_config::*;
 
 /// Makes the `sales` queue require a skill that every agent has.
-fn skilled(plan: &mut RoutingConfig) {
-    let sales = plan.queues.get_mut(&queue("sales")).unwrap();
+fn skilled(config: &mut RoutingConfig) {
+    let sales = config.queues.get_mut(&queue("sales")).unwrap();
     sales.requires = vec![Requirement::Skill(skill("law"), Level(1))];
     sales.on_agent_lost = OnAgentLost::Hold;
     sales.sticky = Some(StickyRouting {
@@ -20,10 +20,10 @@ fn skilled(plan: &mut RoutingConfig) {
         wait_ms: 10_000,
         only_if: StickyCondition::Ready,
     });
-    for profile in plan.agents.values_mut() {
+    for profile in config.agents.values_mut() {
         profile.skills.insert(skill("law"), Level(1));
     }
-    plan.skills.insert(skill("law"), Default::default());
+    config.skills.insert(skill("law"), Default::default());
 }
 
 /// A reason why Ana may not be given work from `sales`.
@@ -47,8 +47,8 @@ const BARS: [Bar; 6] = [
 ];
 
 fn impose(acd: &mut TestAcd, bar: Bar) {
-    let mut plan = test_config();
-    skilled(&mut plan);
+    let mut config = test_config();
+    skilled(&mut config);
     let shift = |shift, no_time_queues| {
         Command::SetShift(SetShift {
             agent: agent("ana"),
@@ -59,12 +59,12 @@ fn impose(acd: &mut TestAcd, bar: Bar) {
     match bar {
         Bar::NotReady => acd.not_ready("ana"),
         Bar::Removed => {
-            plan.agents.remove(&agent("ana"));
-            acd.activate_config(2, plan);
+            config.agents.remove(&agent("ana"));
+            acd.activate_config(2, config);
         }
         Bar::SkillRemoved => {
-            plan.agents.get_mut(&agent("ana")).unwrap().skills.clear();
-            acd.activate_config(2, plan);
+            config.agents.get_mut(&agent("ana")).unwrap().skills.clear();
+            acd.activate_config(2, config);
         }
         Bar::Reassigned => {
             let action = ReassignAgent {

@@ -10,9 +10,9 @@ use types::ids::*;
 use types::routing_config::*;
 
 /// Makes wrap-up mandatory in `sales`, and lets Ana take one conversation at a time.
-fn mandatory(plan: &mut RoutingConfig) {
-    plan.queues.get_mut(&queue("sales")).unwrap().wrap_up = WrapUpMode::Mandatory;
-    plan.agents.get_mut(&agent("ana")).unwrap().capacity = 25;
+fn mandatory(config: &mut RoutingConfig) {
+    config.queues.get_mut(&queue("sales")).unwrap().wrap_up = WrapUpMode::Mandatory;
+    config.agents.get_mut(&agent("ana")).unwrap().capacity = 25;
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -146,8 +146,8 @@ fn wrap_up_after_hold_delays_offers_even_beyond_capacity() {
 
 #[test]
 fn wrap_up_without_exit_runs_its_full_time_after_transfer() {
-    let (mut acd, id) = ana_has_conversation(|plan| {
-        plan.queues.get_mut(&queue("sales")).unwrap().wrap_up = WrapUpMode::TimeBoxedWithoutExit;
+    let (mut acd, id) = ana_has_conversation(|config| {
+        config.queues.get_mut(&queue("sales")).unwrap().wrap_up = WrapUpMode::TimeBoxedWithoutExit;
     });
     leave(&mut acd, id, Exit::ToAgent);
     acd.wait_ms(59_999);

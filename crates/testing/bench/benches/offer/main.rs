@@ -58,8 +58,8 @@ impl BenchCell {
             agents,
         };
         let setup = model.generate(0, None, 1);
-        let mut plan = RoutingConfig::clone(&setup.routing_config);
-        change(&mut plan);
+        let mut config = RoutingConfig::clone(&setup.routing_config);
+        change(&mut config);
         let mut bench = Self {
             cell: Cell::new(CellId(1)),
             workload: setup.workload,
@@ -69,7 +69,7 @@ impl BenchCell {
         };
         bench.apply_command(Command::ActivateRoutingConfig(VersionedRoutingConfig {
             version: RoutingConfigVersion(1),
-            plan: Arc::new(plan),
+            config: Arc::new(config),
         }));
         for at in 0..bench.workload.agents.len() {
             let agent = &bench.workload.agents[at];
@@ -288,15 +288,19 @@ fn bench_offers(criterion: &mut Criterion) {
 }
 
 /// Spreads the agents over three tiers, where a higher tier costs more for another cell to use.
-fn assign_cost_tiers(plan: &mut RoutingConfig) {
-    for (tier, agent) in [1, 2, 3].into_iter().cycle().zip(plan.agents.values_mut()) {
+fn assign_cost_tiers(config: &mut RoutingConfig) {
+    for (tier, agent) in [1, 2, 3]
+        .into_iter()
+        .cycle()
+        .zip(config.agents.values_mut())
+    {
         agent.tier = tier;
     }
     let cost = |tier: u8| AgentCost {
         agents: Expression::compile(&format!("tier == {tier}")).expect("the expression is valid"),
         ms: 5_000 * u64::from(tier),
     };
-    for queue in plan.queues.values_mut() {
+    for queue in config.queues.values_mut() {
         queue.costs = vec![cost(2), cost(3)];
     }
 }

@@ -45,13 +45,13 @@ pub(super) async fn trigger_reasons() -> ObservedReasons {
 
 /// A signed-in agent and their session.
 struct SignedInAgent {
-    desk: AgentSession,
+    agent_session: AgentSession,
     agent: &'static str,
     session: u64,
 }
 
 async fn seat(client: &Client, agent: &'static str, ready: bool) -> SignedInAgent {
-    let mut desk = client.agent().start_session(AgentLogin {
+    let mut agent_session = client.agent().start_session(AgentLogin {
         agent: agent.to_owned(),
         device_id: String::new(),
         session: 0,
@@ -59,11 +59,11 @@ async fn seat(client: &Client, agent: &'static str, ready: bool) -> SignedInAgen
     });
     let mut session = 0;
     loop {
-        match event(&mut desk).await {
+        match event(&mut agent_session).await {
             AgentSessionEvent::Resumed { session: now, .. } => session = now,
             AgentSessionEvent::Ready => {
                 return SignedInAgent {
-                    desk,
+                    agent_session,
                     agent,
                     session,
                 };
@@ -73,8 +73,8 @@ async fn seat(client: &Client, agent: &'static str, ready: bool) -> SignedInAgen
     }
 }
 
-async fn event(desk: &mut AgentSession) -> AgentSessionEvent {
-    let event = timeout(WAIT, desk.next()).await;
+async fn event(session: &mut AgentSession) -> AgentSessionEvent {
+    let event = timeout(WAIT, session.next()).await;
     event
         .expect("an event arrives in time")
         .expect("the session stays open")
@@ -82,7 +82,7 @@ async fn event(desk: &mut AgentSession) -> AgentSessionEvent {
 
 async fn offer(seat: &mut SignedInAgent) -> Offer {
     loop {
-        if let AgentSessionEvent::Offer(offer) = event(&mut seat.desk).await {
+        if let AgentSessionEvent::Offer(offer) = event(&mut seat.agent_session).await {
             return offer;
         }
     }
@@ -90,7 +90,7 @@ async fn offer(seat: &mut SignedInAgent) -> Offer {
 
 async fn ready(seat: &SignedInAgent, ready: bool) {
     let reason = String::new();
-    seat.desk
+    seat.agent_session
         .set_status(AgentStatus { ready, reason })
         .await
         .unwrap();

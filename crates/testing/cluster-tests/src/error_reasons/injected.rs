@@ -40,9 +40,9 @@ pub(super) async fn trigger_reasons() -> ObservedReasons {
     observed
 }
 
-fn inject(dev: &DevCluster, planted: InjectedState) {
+fn inject(dev: &DevCluster, injected: InjectedState) {
     for at in 0..3 {
-        cell(dev, at).view.inject_state(planted);
+        cell(dev, at).view.inject_state(injected);
     }
 }
 

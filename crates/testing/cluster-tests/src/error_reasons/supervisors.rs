@@ -25,10 +25,10 @@ pub(super) async fn trigger_reasons() -> ObservedReasons {
 }
 
 async fn queues(node: &mut Stubs, observed: &mut ObservedReasons) {
-    let pause = |request_id: String, staff: &str| PauseQueueRequest {
+    let pause = |request_id: String, supervisor: &str| PauseQueueRequest {
         queue: "desk".to_owned(),
         request_id,
-        supervisor: staff.to_owned(),
+        supervisor: supervisor.to_owned(),
         reason: "maintenance".to_owned(),
     };
     let resume = |request_id: String| ResumeQueueRequest {
@@ -74,7 +74,7 @@ async fn queues(node: &mut Stubs, observed: &mut ObservedReasons) {
 
 async fn version_refusals(node: &mut Stubs, observed: &mut ObservedReasons) {
     let request = GetRoutingConfigRequest::default();
-    let plan = node
+    let active = node
         .cluster
         .get_routing_config(request)
         .await
@@ -82,15 +82,15 @@ async fn version_refusals(node: &mut Stubs, observed: &mut ObservedReasons) {
         .into_inner();
     let apply = ApplyRoutingConfigRequest {
         request_id: node.id(),
-        toml: plan.toml,
-        expected_version: plan.version + 7,
+        toml: active.toml,
+        expected_version: active.version + 7,
         ..ApplyRoutingConfigRequest::default()
     };
     let metadata = observed.expect_refusal(
         R::RoutingConfigVersionStale,
         node.cluster.apply_routing_config(apply).await,
     );
-    assert_eq!(metadata["version"], plan.version.to_string());
+    assert_eq!(metadata["version"], active.version.to_string());
     let apply = ApplyLayoutRequest {
         request_id: node.id(),
         version: 3,

@@ -54,12 +54,12 @@ fn begin() {
 }
 
 fn fill(target: &Target, folder: &Path) -> std::io::Result<()> {
-    let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("../corpus");
-    let kept = std::fs::read(kept.join(format!("{}.pack", target.name))).unwrap_or_default();
+    let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../corpus");
+    let corpus = std::fs::read(corpus.join(format!("{}.pack", target.name))).unwrap_or_default();
     let seeds = (target.seeds)().into_iter();
     std::fs::create_dir_all(folder)?;
     for (number, input) in seeds
-        .chain(pack::unpack(&kept).unwrap_or_default())
+        .chain(pack::unpack(&corpus).unwrap_or_default())
         .enumerate()
     {
         std::fs::write(folder.join(format!("kept-{number}")), input)?;

@@ -61,15 +61,15 @@ struct ReplicaProgress {
 }
 
 impl ReplicaProgress {
-    fn new(look: &ReplicaObservation, node_id: u64) -> Self {
-        let (status, leadership) = (&look.status, look.status.leadership);
+    fn new(observed: &ReplicaObservation, node_id: u64) -> Self {
+        let (status, leadership) = (&observed.status, observed.status.leadership);
         Self {
             elected: (leadership.leader == Some(node_id)).then_some(leadership.term),
             leads: leadership.is_self.then_some(leadership.term),
             last_log: status.last_log,
             committed: status.committed,
             applied: status.applied,
-            state: look.state,
+            state: observed.state,
         }
     }
 }
@@ -90,12 +90,12 @@ struct GapWait {
 }
 
 impl GapWait {
-    /// Returns true if other nodes still have time to report the missing log entry `due`. `look` is
+    /// Returns true if other nodes still have time to report the missing log entry `due`. `poll` is
     /// the current poll number.
-    fn is_waiting(&mut self, due: u64, look: u64) -> bool {
+    fn is_waiting(&mut self, due: u64, poll: u64) -> bool {
         let registry = self.missed.filter(|(missed, _)| *missed == due);
-        let (_, since) = *self.missed.insert(registry.unwrap_or((due, look)));
-        look < since + GAP_WAIT_POLLS
+        let (_, since) = *self.missed.insert(registry.unwrap_or((due, poll)));
+        poll < since + GAP_WAIT_POLLS
     }
 }
 
@@ -124,8 +124,11 @@ impl NodeObserver {
             .checker
             .replicas(|registry| registry.check_log_health(self.node));
         self.check(log);
-        for look in inspector.observe() {
-            let (group, progress) = (look.group, ReplicaProgress::new(&look, inspector.node_id()));
+        for observed in inspector.observe() {
+            let (group, progress) = (
+                observed.group,
+                ReplicaProgress::new(&observed, inspector.node_id()),
+            );
             if self.has_changed(group, progress)
                 && let Some(status) = inspector.status(group)
             {
@@ -137,7 +140,7 @@ impl NodeObserver {
                 .checker
                 .groups(|groups| groups.check_clock(group, now_ms));
             self.checker.check(clock);
-            if look.status.is_halted {
+            if observed.status.is_halted {
                 self.check_halt(inspector, group);
             }
             self.disconnects(inspector, group);
@@ -287,7 +290,7 @@ impl NodeObserver {
     /// since the last comparison.
     fn check_full_state(&mut self, inspector: &NodeInspector, group: u32, applied: u64) {
         let last = self.compared.get(&group);
-        if last.is_some_and(|(look, upto)| self.polls < look + COMPARE_POLLS || *upto == applied) {
+        if last.is_some_and(|(poll, upto)| self.polls < poll + COMPARE_POLLS || *upto == applied) {
             return;
         }
         let (checker, node) = (&self.checker, self.node);

@@ -132,9 +132,9 @@ fn weaken(call: &TimedOp<SessionOp>) -> Option<TimedOp<SessionOp>> {
 fn agents(calls: &[Call]) -> BTreeMap<&str, Vec<(&Call, TimedOp<SessionOp>)>> {
     let mut agents = BTreeMap::<&str, Vec<(&Call, TimedOp<SessionOp>)>>::new();
     for call in calls.iter().filter(|call| call.outcome != Outcome::Refused) {
-        if let Some(act) = op(call) {
+        if let Some(listed) = op(call) {
             let timed = TimedOp {
-                op: act,
+                op: listed,
                 called: call.call_ns,
                 returned: call.return_ns,
             };
@@ -160,12 +160,12 @@ fn agents(calls: &[Call]) -> BTreeMap<&str, Vec<(&Call, TimedOp<SessionOp>)>> {
     let lists = calls.iter().filter(|call| call.op == "agents");
     for call in lists.filter(|call| call.outcome == Outcome::Ok) {
         for (name, shown) in call.value["agents"].as_object().into_iter().flatten() {
-            let act = SessionOp::Listed {
+            let listed = SessionOp::Listed {
                 session: shown["session"].as_u64().unwrap_or(0),
                 ready: shown["ready"] == true,
             };
             let timed = TimedOp {
-                op: act,
+                op: listed,
                 called: call.call_ns,
                 returned: call.return_ns,
             };

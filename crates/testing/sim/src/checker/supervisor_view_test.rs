@@ -135,11 +135,11 @@ fn detects_session_that_outlives_logout() {
         .log_out((2, 3), 7)
         .listed((4, 5), 7, true);
     assert_eq!(shown.violated_rule().0, ORDER);
-    let acts = SessionHistoryBuilder::default()
+    let actions = SessionHistoryBuilder::default()
         .log_in((0, 1), 7)
         .log_out((2, 3), 7)
         .set_status((4, 5), 7, false);
-    assert_eq!(acts.violated_rule().0, ORDER);
+    assert_eq!(actions.violated_rule().0, ORDER);
     let never_logged_in = SessionHistoryBuilder::default().listed((4, 5), 7, true);
     assert_eq!(never_logged_in.violated_rule(), (ORDER, 1));
 }

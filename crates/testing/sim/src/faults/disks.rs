@@ -79,9 +79,9 @@ pub(super) fn flip_bit(cluster: &Cluster, index: usize, draw: u64) -> bool {
         paths.collect()
     };
     // The log is listed twice because it is critical for durability but has few files.
-    let parts = ["log", "snapshots", "log", "archive"];
-    let first = (draw >> 32) as usize % parts.len();
-    let nonempty = (0..parts.len()).map(|step| paths_in(parts[(first + step) % parts.len()]));
+    let dirs = ["log", "snapshots", "log", "archive"];
+    let first = (draw >> 32) as usize % dirs.len();
+    let nonempty = (0..dirs.len()).map(|step| paths_in(dirs[(first + step) % dirs.len()]));
     let Some(paths) = nonempty.into_iter().find(|paths| !paths.is_empty()) else {
         return false;
     };

@@ -14,11 +14,11 @@ pub(super) fn change_links(world: &World, cluster: &Cluster, fault: &Fault, begi
     let pairs = affected_links(world, cluster, fault);
     for (from, to) in pairs {
         if stalls(fault.kind) {
-            let lane = match fault.draw / 2 % 4 {
+            let channel = match fault.draw / 2 % 4 {
                 0 if fault.kind == FaultKind::Stall => ChannelKind::Control,
                 _ => ChannelKind::Append,
             };
-            world.net().stall(from, to, lane, begin);
+            world.net().stall(from, to, channel, begin);
             continue;
         }
         world.net().link(from, to, |link| match fault.kind {

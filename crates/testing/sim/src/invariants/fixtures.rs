@@ -42,12 +42,12 @@ pub(super) fn apply(cell: &mut Cell, command: Command) -> CommandResult {
 
 /// Builds a cell that has adopted the sample routing configuration and applied `commands`.
 pub(super) fn cell(id: u32, commands: Vec<Command>) -> Cell {
-    let plan = VersionedRoutingConfig {
+    let config = VersionedRoutingConfig {
         version: RoutingConfigVersion(1),
-        plan: Arc::new(codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap()),
+        config: Arc::new(codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap()),
     };
     let mut cell = Cell::new(CellId(id));
-    for command in [Command::ActivateRoutingConfig(plan)]
+    for command in [Command::ActivateRoutingConfig(config)]
         .into_iter()
         .chain(commands)
     {

@@ -66,7 +66,7 @@ mod tests {
             queued: true,
             selection: None,
         }]);
-        assert_eq!(open_requests.check(|kept| kept == offer), Ok(()));
+        assert_eq!(open_requests.check(|request| request == offer), Ok(()));
         assert_eq!(open_requests.check(|_| false).unwrap_err().0, RULE);
         open_requests.record_events(&[Event::RemoteRequestReleased { offer }]);
         assert_eq!(open_requests.check(|_| false), Ok(()));

@@ -103,13 +103,13 @@ pub type CellHistory<'f> = (&'f StatsHistory, u64);
 
 /// Returns true if every cell's history is long enough to check a response whose indexes add up to
 /// `sum`.
-pub fn can_check(parts: &[CellHistory<'_>], sum: u64) -> bool {
-    let extra = extra_entries(parts, sum).unwrap_or(0);
+pub fn can_check(cells: &[CellHistory<'_>], sum: u64) -> bool {
+    let extra = extra_entries(cells, sum).unwrap_or(0);
     let reaches = |(history, from): &CellHistory<'_>| {
         let last = history.expected.last_key_value();
         last.is_some_and(|(last, _)| *last >= from + extra)
     };
-    parts.iter().all(reaches)
+    cells.iter().all(reaches)
 }
 
 /// Checks statistics merged from several cells whose applied indexes add up to `sum`. The response
@@ -120,16 +120,16 @@ pub fn can_check(parts: &[CellHistory<'_>], sum: u64) -> bool {
 ///
 /// # Errors
 /// Fails if no combination of indexes yields the statistics.
-pub fn check_sum(parts: &[CellHistory<'_>], sum: u64, reported: &CellStats) -> CheckResult {
-    let Some(extra) = extra_entries(parts, sum) else {
+pub fn check_sum(cells: &[CellHistory<'_>], sum: u64, reported: &CellStats) -> CheckResult {
+    let Some(extra) = extra_entries(cells, sum) else {
         return Ok(());
     };
     let forgotten = |(history, from): &CellHistory<'_>| {
         *from < START_INDEX_MIN || !history.expected.contains_key(from)
     };
     if extra > EXTRA_ENTRIES_MAX
-        || parts.iter().any(forgotten)
-        || find_combination(parts, extra, reported, &mut vec![])
+        || cells.iter().any(forgotten)
+        || find_combination(cells, extra, reported, &mut vec![])
     {
         return Ok(());
     }
@@ -140,17 +140,17 @@ pub fn check_sum(parts: &[CellHistory<'_>], sum: u64, reported: &CellStats) -> C
 }
 
 /// Returns the number of entries that `sum` includes beyond the cells' starting indexes.
-fn extra_entries(parts: &[CellHistory<'_>], sum: u64) -> Option<u64> {
-    sum.checked_sub(parts.iter().map(|(_, from)| from).sum())
+fn extra_entries(cells: &[CellHistory<'_>], sum: u64) -> Option<u64> {
+    sum.checked_sub(cells.iter().map(|(_, from)| from).sum())
 }
 
 fn find_combination<'f>(
-    parts: &[CellHistory<'f>],
+    cells: &[CellHistory<'f>],
     extra: u64,
     reported: &CellStats,
     chosen: &mut Vec<&'f CellStats>,
 ) -> bool {
-    let Some(((history, from), others)) = parts.split_first() else {
+    let Some(((history, from), others)) = cells.split_first() else {
         return is_sum(chosen, reported);
     };
     let least = if others.is_empty() { extra } else { 0 };
@@ -255,18 +255,18 @@ mod tests {
             assert_eq!(expected(&mut here, index, stats(used)), Ok(()));
             assert_eq!(expected(&mut there, index, CellStats::default()), Ok(()));
         }
-        let parts = [(&here, 205), (&there, 205)];
-        assert!(can_check(&parts, 411) && !can_check(&parts, 412));
-        assert_eq!(check_sum(&parts, 410, &stats(0)), Ok(()));
-        assert_eq!(check_sum(&parts, 411, &stats(25)), Ok(()));
-        assert_eq!(check_sum(&parts, 410, &stats(25)).unwrap_err().0, RULE);
-        assert_eq!(check_sum(&parts, 411, &stats(50)).unwrap_err().0, RULE);
+        let cells = [(&here, 205), (&there, 205)];
+        assert!(can_check(&cells, 411) && !can_check(&cells, 412));
+        assert_eq!(check_sum(&cells, 410, &stats(0)), Ok(()));
+        assert_eq!(check_sum(&cells, 411, &stats(25)), Ok(()));
+        assert_eq!(check_sum(&cells, 410, &stats(25)).unwrap_err().0, RULE);
+        assert_eq!(check_sum(&cells, 411, &stats(50)).unwrap_err().0, RULE);
         let twice = CellStats {
             queues: BTreeMap::from([("desk".to_owned(), [2, 0, 4, 0, 0])]),
             ..CellStats::default()
         };
-        assert_eq!(check_sum(&parts, 411, &twice).unwrap_err().0, RULE);
-        let of_one = check_sum(&parts, 206, &stats(50));
+        assert_eq!(check_sum(&cells, 411, &twice).unwrap_err().0, RULE);
+        let of_one = check_sum(&cells, 206, &stats(50));
         assert_eq!(of_one, Ok(()), "the second cell was not queried");
     }
 }

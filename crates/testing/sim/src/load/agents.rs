@@ -312,13 +312,13 @@ impl<'c> SimAgent<'c> {
         if !self.ctx.one_in(DUPLICATE_ONE_IN) {
             return;
         }
-        let (id, act) = (&first.conversation_id, &first.request_id);
-        let pending = self.ctx.start_call("again", id, json!({ "id": act }));
+        let (id, action) = (&first.conversation_id, &first.request_id);
+        let pending = self.ctx.start_call("again", id, json!({ "id": action }));
         match self.handle.perform(duplicate).await {
             Ok(duplicate) => {
                 let record = |done: &ActionDone| (done.sequence, done.owner_epoch);
                 let result =
-                    idempotent_requests::check_retry(act, record(first), record(&duplicate));
+                    idempotent_requests::check_retry(action, record(first), record(&duplicate));
                 let value =
                     json!({ "sequence": duplicate.sequence, "epoch": duplicate.owner_epoch });
                 pending.finish((Outcome::Ok, value));
@@ -408,12 +408,12 @@ pub async fn stale_reply(ctx: &ClientCtx, handle: &AgentSessionHandle, id: &str,
     let called_us = ctx.now_us();
     let text = format!("late {} at {called_us}", ctx.name);
     let done = handle.reply(id, epoch, &text).await;
-    let act = match done.is_ok() {
+    let action = match done.is_ok() {
         true => ActionOutcome::Done,
         false => ActionOutcome::NotDone,
     };
     // The agent's actual owner epoch is `epoch + 1`.
-    let result = stale_actions_fenced::check(&ctx.name, (epoch, epoch + 1), act);
+    let result = stale_actions_fenced::check(&ctx.name, (epoch, epoch + 1), action);
     ctx.check(id, result);
     record(ctx, "late", (id, None), called_us, done);
 }

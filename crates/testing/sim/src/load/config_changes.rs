@@ -78,5 +78,5 @@ async fn version(ctx: &ClientCtx) -> Option<u64> {
     let request = GetRoutingConfigRequest::default();
     let read = ctx.client.operator().get_routing_config(request).await;
     reading.finish_with(read.as_ref());
-    read.ok().map(|plan| plan.version)
+    read.ok().map(|config| config.version)
 }

@@ -145,8 +145,8 @@ async fn drained_sites(ctx: &ClientCtx) -> Vec<String> {
     let reading = ctx.start_call("status", "", Value::Null);
     let read = ctx.client.operator().get_status(GetStatusRequest {}).await;
     reading.finish_with(read.as_ref());
-    let floor = read.ok().and_then(|status| status.stats);
-    let sites = floor.map(|floor| floor.sites).unwrap_or_default();
+    let stats = read.ok().and_then(|status| status.stats);
+    let sites = stats.map(|stats| stats.sites).unwrap_or_default();
     let empty = sites.into_iter().filter(|site| site.drained.is_some());
     empty.map(|site| site.site).collect()
 }

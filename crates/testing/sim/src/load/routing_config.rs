@@ -207,11 +207,14 @@ mod tests {
             };
             for _ in 0..200 {
                 let changes = RoutingChanges::draw(&random, sites);
-                let plans = [changes, changes.draw_different(&random, sites)].map(|changes| {
+                let configs = [changes, changes.draw_different(&random, sites)].map(|changes| {
                     let toml = codec::routing_toml::parse(&render_with_changes(&params, &changes));
                     toml.unwrap_or_else(|faults| panic!("{changes:?}: {faults:?}"))
                 });
-                assert_ne!(plans[0], plans[1], "the second configuration must differ");
+                assert_ne!(
+                    configs[0], configs[1],
+                    "the second configuration must differ"
+                );
             }
         }
     }

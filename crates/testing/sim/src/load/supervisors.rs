@@ -221,7 +221,7 @@ fn random_agent(ctx: &ClientCtx, params: &RoutingParams<'_>) -> String {
     agent_name(site, ctx.random.below(params.agents as u64) as usize)
 }
 
-async fn intervene(ctx: &ClientCtx, floor: &Supervisor, params: &RoutingParams<'_>) {
+async fn intervene(ctx: &ClientCtx, client: &Supervisor, params: &RoutingParams<'_>) {
     let listed = readers::list(ctx).await;
     let open = listed
         .iter()
@@ -244,7 +244,7 @@ async fn intervene(ctx: &ClientCtx, floor: &Supervisor, params: &RoutingParams<'
                 reason,
             };
             let call = ctx.start_call("end", &id, Value::Null);
-            call.finish_with(floor.end_conversation(end).await.as_ref());
+            call.finish_with(client.end_conversation(end).await.as_ref());
         }
         1 | 2 => {
             let conversation_id = id.clone();
@@ -255,7 +255,7 @@ async fn intervene(ctx: &ClientCtx, floor: &Supervisor, params: &RoutingParams<'
                 reason,
             };
             let call = ctx.start_call("requeue", &id, Value::Null);
-            call.finish_with(floor.requeue_conversation(requeue).await.as_ref());
+            call.finish_with(client.requeue_conversation(requeue).await.as_ref());
         }
         _ => {
             let assign = AssignConversationRequest {
@@ -267,7 +267,7 @@ async fn intervene(ctx: &ClientCtx, floor: &Supervisor, params: &RoutingParams<'
                 reason,
             };
             let call = ctx.start_call("assign", &id, Value::Null);
-            call.finish_with(floor.assign_conversation(assign).await.as_ref());
+            call.finish_with(client.assign_conversation(assign).await.as_ref());
         }
     }
 }

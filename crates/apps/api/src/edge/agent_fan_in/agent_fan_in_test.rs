@@ -145,13 +145,15 @@ impl TestAgent {
             up = ends.up.recv() => up.expect("not ended"),
             received = self.responses.next() => panic!("unexpected response: {received:?}"),
         };
-        let act = action_of(&up).expect("an action");
-        validate::action_fields(act).request_id.to_owned()
+        let action = action_of(&up).expect("an action");
+        validate::action_fields(action).request_id.to_owned()
     }
 }
 
-fn work_request(act: Action) -> AgentSessionRequest {
-    AgentSessionRequest { request: Some(act) }
+fn work_request(action: Action) -> AgentSessionRequest {
+    AgentSessionRequest {
+        request: Some(action),
+    }
 }
 
 fn respond(ends: &LeaderEnds, response: Response) {

@@ -127,16 +127,18 @@ mod tests {
 
     #[test]
     fn samples_match_sample_routing_config() {
-        let plan = include_str!("../../../../../../deploy/routing.toml");
-        let plan: toml::Table = plan.parse().unwrap();
+        let routing_toml = include_str!("../../../../../../deploy/routing.toml");
+        let routing_toml: toml::Table = routing_toml.parse().unwrap();
         for dialogue in DIALOGUES {
             assert!(
-                plan["channel_account"].get(dialogue.account).is_some(),
+                routing_toml["channel_account"]
+                    .get(dialogue.account)
+                    .is_some(),
                 "{}",
                 dialogue.account
             );
             assert!(
-                plan["language"].get(dialogue.language).is_some(),
+                routing_toml["language"].get(dialogue.language).is_some(),
                 "{}",
                 dialogue.language
             );

@@ -10,9 +10,9 @@ use crate::workload::PreviousAgent;
 
 #[test]
 fn last_agent_routing_is_reproduced() {
-    let setup = overloaded_queue(|setup, plan| {
+    let setup = overloaded_queue(|setup, config| {
         let queue = setup.workload.contacts[0].queue.clone().unwrap();
-        plan.queues.get_mut(&queue).unwrap().sticky = Some(StickyRouting {
+        config.queues.get_mut(&queue).unwrap().sticky = Some(StickyRouting {
             within_ms: 24 * HOUR_MS,
             wait_ms: 600_000,
             only_if: StickyCondition::Ready,
@@ -92,19 +92,19 @@ fn previous_agent_is_recorded_without_last_agent_routing() {
 
 /// Returns a copy of the routing configuration with an intake rule that sends matching customers to
 /// the German queue.
-fn with_intake_rule(plan: &RoutingConfig, words: IntakeCriteria) -> RoutingConfig {
-    let mut plan = plan.clone();
-    plan.intake.push(IntakeRule {
+fn with_intake_rule(config: &RoutingConfig, words: IntakeCriteria) -> RoutingConfig {
+    let mut config = config.clone();
+    config.intake.push(IntakeRule {
         criteria: Some(Box::new(words)),
         ..IntakeRule::catch_all(name("de"))
     });
-    plan
+    config
 }
 
 /// Returns the number of arrivals in the German queue under a routing configuration, and the total
 /// number of arrivals.
-fn german_arrivals(recorder: &Recorder, plan: RoutingConfig) -> (u64, u64) {
-    let report = analyze(recorder, plan, LATENCY).unwrap();
+fn german_arrivals(recorder: &Recorder, config: RoutingConfig) -> (u64, u64) {
+    let report = analyze(recorder, config, LATENCY).unwrap();
     let arrivals = report.changed.queues.get("de").map(|queue| queue.arrived);
     (arrivals.unwrap_or(0), report.customers)
 }
@@ -138,7 +138,7 @@ fn changed_intake_rules_match_first_messages() {
 #[test]
 fn changed_intake_rules_see_contact_history() {
     let recorder = record_returning_customer();
-    let plan = recorder.routing_config().unwrap();
+    let config = recorder.routing_config().unwrap();
     let with = |count_min, within_ms| {
         let recent = RecentContacts {
             count_min,
@@ -149,12 +149,16 @@ fn changed_intake_rules_see_contact_history() {
             recent: Some(recent),
             ..IntakeCriteria::default()
         };
-        with_intake_rule(plan, words)
+        with_intake_rule(config, words)
     };
     let (arrivals, all) = german_arrivals(&recorder, with(3, 2 * HOUR_MS));
     assert!(arrivals + 3 >= all && arrivals < all, "{arrivals} of {all}");
     assert_eq!(german_arrivals(&recorder, with(3, HOUR_MS)).0, 0);
-    let is_history_truncated = |plan| analyze(&recorder, plan, LATENCY).unwrap().history_truncated;
+    let is_history_truncated = |config| {
+        analyze(&recorder, config, LATENCY)
+            .unwrap()
+            .history_truncated
+    };
     assert!(is_history_truncated(with(3, 30 * 24 * HOUR_MS)));
     assert!(!is_history_truncated(with(3, HOUR_MS)));
 }

@@ -242,13 +242,13 @@ fn truncated_log_delays_covered_period_but_new_cell_does_not() {
 
 #[test]
 fn counts_config_changes_within_period() {
-    let plan = Arc::new(routing_config(codec::routing_toml::SAMPLE).unwrap());
+    let config = Arc::new(routing_config(codec::routing_toml::SAMPLE).unwrap());
     let mut recorder = Recorder::new(HOUR_MS..3 * HOUR_MS);
     let mut cell = Cell::new(CellId(1));
     for (version, hour) in (1..).zip([1, 2, 4]) {
         let adopted = VersionedRoutingConfig {
             version: RoutingConfigVersion(version),
-            plan: plan.clone(),
+            config: config.clone(),
         };
         let entry = Entry {
             at: CellTime(hour * HOUR_MS),
@@ -285,9 +285,9 @@ fn cell_that_node_has_left_is_reported_missing() {
 fn missing_cells_error_lists_nodes_that_have_them() {
     let mut recorder = Recorder::new(0..1);
     recorder.finish_directory((None, Some(four_cells("ours"))), logs(0..1));
-    let plan = routing_config(codec::routing_toml::SAMPLE).unwrap();
+    let config = routing_config(codec::routing_toml::SAMPLE).unwrap();
     let Err(WhatIfError::IncompleteJournals(CoverageError::MissingCells { cells, nodes })) =
-        analyze(&recorder, plan, LATENCY)
+        analyze(&recorder, config, LATENCY)
     else {
         panic!("expected a missing cells error");
     };

@@ -22,11 +22,11 @@ fn record(index: u64, term: u64, payload: &'static [u8]) -> LogRecord {
 /// Builds the log of a cell that adopts the sample routing configuration and then applies
 /// `commands`, one per second.
 fn log_of(commands: Vec<Command>) -> Vec<LogRecord> {
-    let plan = VersionedRoutingConfig {
+    let config = VersionedRoutingConfig {
         version: RoutingConfigVersion(1),
-        plan: Arc::new(codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap()),
+        config: Arc::new(codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap()),
     };
-    let commands = std::iter::once(Command::ActivateRoutingConfig(plan)).chain(commands);
+    let commands = std::iter::once(Command::ActivateRoutingConfig(config)).chain(commands);
     let records = (1..).zip(commands).map(|(index, command)| {
         let entry = command::Entry {
             at: types::ids::CellTime(1_000 * index),

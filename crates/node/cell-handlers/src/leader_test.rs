@@ -142,7 +142,7 @@ async fn stream_sends_welcome_then_backlog_then_new_items_in_order() {
 
 #[tokio::test(start_paused = true)]
 async fn rate_limited_client_is_not_read_for_a_while() {
-    let node = TestCell::start_with(|plan| plan.policy.customer_commands_max = 4).await;
+    let node = TestCell::start_with(|config| config.policy.customer_commands_max = 4).await;
     let id = open_conversation(&node, "o1", "li", "hello")
         .await
         .conversation_id;
@@ -254,8 +254,8 @@ async fn listing_resumes_from_page_token() {
 
 #[tokio::test(start_paused = true)]
 async fn listing_larger_than_one_scan_batch_returns_each_row_once() {
-    let node = TestCell::start_with(|plan| {
-        for queue in plan.queues.values_mut() {
+    let node = TestCell::start_with(|config| {
+        for queue in config.queues.values_mut() {
             queue.waiting_max = 10_000;
         }
     })
