@@ -83,6 +83,17 @@ impl ControlPlane {
     }
 }
 
+/// Returns a directory with the addresses that a node received when it joined.
+fn seed_directory(storage: &NodeStorage) -> Directory {
+    let directory = Directory::new();
+    for seed in &storage.seeds {
+        if seed.node_id != storage.identity.node_id {
+            directory.set(seed.node_id, seed.peer_address.clone());
+        }
+    }
+    directory
+}
+
 async fn start_control(
     env: &Env,
     storage: &NodeStorage,
@@ -90,14 +101,7 @@ async fn start_control(
 ) -> Result<ControlPlane, NodeError> {
     let identity = &storage.identity;
     let profile = Profile::from_name(&identity.profile).unwrap_or(Profile::Lan);
-    let directory = Directory::new();
-    for seed in storage
-        .seeds
-        .iter()
-        .filter(|seed| seed.node_id != identity.node_id)
-    {
-        directory.set(seed.node_id, seed.peer_address.clone());
-    }
+    let directory = seed_directory(storage);
     let raft_identity = raft::Identity {
         cluster_id: identity.cluster_id.clone(),
         node_id: identity.node_id,
@@ -521,20 +525,16 @@ pub(crate) async fn build_node(
     let control = start_control(env, &storage, &listeners.addresses).await?;
     let node_info = (&deps, listeners.addresses);
     let inner = services(env, &storage, &control, stop.token(), node_info)?;
-    let peer = serve_peers(
-        env,
-        (listeners.peer, &listeners.advertised),
-        &control,
-        &inner,
-    );
+    let peer_port = (listeners.peer, &listeners.advertised);
+    let peer = serve_peers(env, peer_port, &control, &inner);
     let client_services =
         serve_clients((config, env), listeners.api, (&storage, &control, &inner)).await?;
     let readiness_state = ReadinessState::default();
-    let quorum_probe = control.quorum_probe(&inner.cells);
+    let probe = control.quorum_probe(&inner.cells);
     let admin = serve_admin(
         (config, env),
         listeners.admin,
-        (&storage, &inner.node_status, quorum_probe),
+        (&storage, &inner.node_status, probe),
         (client_services.rpc, telemetry.clone(), &deps),
         readiness_state.subscribe(),
     );
@@ -578,7 +578,6 @@ pub(crate) async fn build_node(
     let aggregator = client_services.aggregator;
     let watching = aggregator.watch_peers(observations.clone(), control.profile, token.clone());
     env.edge.spawn("peer monitor", watching).detach();
-    spawn_config_watcher(env, &running);
     spawn_conflict_watcher((config, env), &running, storage.guard);
     spawn_site_monitor(env, &running, &reconciler.proposer, &inner.node_status);
     env.raft.spawn("reconcile", reconciler.run(token)).detach();
@@ -588,7 +587,7 @@ pub(crate) async fn build_node(
 }
 
 /// Spawns the task that applies reloaded configuration to the running node.
-fn spawn_config_watcher(env: &Env, node: &Arc<RunningNode>) {
+pub(crate) fn spawn_config_watcher(env: &Env, node: &Arc<RunningNode>) {
     let stop = node.stop.token().clone();
     let watcher = apply_config_changes(node.live.subscribe(), node.clone(), stop);
     env.edge.spawn("config watcher", watcher).detach();

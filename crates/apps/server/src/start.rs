@@ -36,7 +36,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::builder::{NodeDeps, build_node};
+use crate::builder::{NodeDeps, build_node, spawn_config_watcher};
 
 /// A handle to a running node. Dropping the handle does not stop the node.
 #[derive(Clone)]
@@ -278,6 +278,7 @@ async fn start(
     let storage = open(config, env, &listeners.advertised, archive).await?;
     let dir = storage.dir.clone();
     let running = build_node((config, env), (listeners, storage), telemetry, deps, stop).await?;
+    spawn_config_watcher(env, &running);
     replace::spawn_tasks(
         env,
         dir,

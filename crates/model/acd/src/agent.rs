@@ -314,9 +314,9 @@ impl Agent {
 
     /// Returns true if only simulated devices, such as those of a replay, are signed in as this
     /// agent.
-    pub fn is_simulated(&self) -> bool {
-        let is_synthetic = |device: &DeviceId| device.as_str().starts_with(SYNTHETIC_DEVICE_PREFIX);
-        !self.devices.is_empty() && self.devices.iter().all(is_synthetic)
+    pub fn is_synthetic(&self) -> bool {
+        let has_prefix = |device: &DeviceId| device.as_str().starts_with(SYNTHETIC_DEVICE_PREFIX);
+        !self.devices.is_empty() && self.devices.iter().all(has_prefix)
     }
 
     /// Returns true if offers are suspended on any channel because the agent missed too many.

@@ -35,7 +35,7 @@ impl State {
             return;
         }
         let signed_in = self.agents.values().filter(|agent| agent.session.is_some());
-        let signed_in = signed_in.filter(|agent| !agent.is_simulated());
+        let signed_in = signed_in.filter(|agent| !agent.is_synthetic());
         let signed_in = signed_in.map(|agent| (agent.name.clone(), self.occupancy(agent)));
         let signed_in: Vec<(AgentId, Occupancy)> =
             signed_in.filter(|(_, busy)| busy.units > 0).collect();

@@ -75,7 +75,7 @@ pub async fn init(
     }
     let spec = BootstrapSpec {
         cluster_name: config.cluster.name.clone(),
-        floor: routing_config,
+        routing_config,
         one_cell: options.one_cell,
     };
     spec.store(env, data.path())

@@ -18,7 +18,7 @@ pub struct BootstrapSpec {
     /// The display name of the new cluster.
     pub cluster_name: String,
     /// The initial routing configuration, as TOML.
-    pub floor: String,
+    pub routing_config: String,
     /// True if all sites share one cell.
     #[serde(default)]
     pub one_cell: bool,

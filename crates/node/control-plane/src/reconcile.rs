@@ -408,7 +408,7 @@ impl Reconciler {
             .bootstrap
             .as_ref()
             .ok_or("this node did not bootstrap the cluster")?;
-        let config = encoding::parse_routing_config(&bootstrap.floor)
+        let config = encoding::parse_routing_config(&bootstrap.routing_config)
             .map_err(|_| "the initial routing configuration is invalid")?;
         Ok(ControlCommand::ApplyRoutingConfig(ApplyRoutingConfig {
             request_id: request_id("first-plan")?,

@@ -273,7 +273,7 @@ impl LocalNodeAdmin {
             logs.levels.clear_override(None).map_err(invalid_filter)?;
             tracing::info!(
                 at_node = node,
-                staff = operator,
+                operator,
                 "restored the configured log filter"
             );
             return Ok(SetLogLevelResponse {
@@ -288,7 +288,7 @@ impl LocalNodeAdmin {
         let duration_ms = millis(lasts);
         tracing::warn!(
             at_node = node,
-            staff = operator,
+            operator,
             filter = request.filter,
             duration_ms,
             "overriding the log filter"

@@ -58,7 +58,7 @@ impl Spool {
             tracing::warn!(
                 at_node = node,
                 id,
-                staff = operator,
+                operator,
                 "an operator dropped a spooled message"
             );
         }

@@ -313,12 +313,7 @@ impl FaultInjector {
             FaultKind::Crash => {
                 cluster.terminate(world, node, Termination::Killed, &Unsynced::Kept)
             }
-            FaultKind::Power => {
-                let after = fault.draw / 2 % OPERATIONS_MAX;
-                let disk = &cluster.nodes()[node].disk;
-                disk.faults(|faults| faults.power_lost_after = Some(after));
-                cut_power(world, cluster, fault);
-            }
+            FaultKind::Power => schedule_power_cut(world, cluster, fault),
             FaultKind::Blackout | FaultKind::SitePower => {
                 for index in without_power(cluster, fault) {
                     let unsynced = unsynced(fault.draw ^ index as u64);
@@ -393,6 +388,14 @@ fn resolve_targets(cluster: &Cluster, fault: &Fault) -> Fault {
 /// Maps the random value `draw` to an offset in `-max..=max`.
 fn signed_offset(draw: u64, max: u64) -> i64 {
     (draw % (2 * max + 1)) as i64 - max as i64
+}
+
+/// Makes the fault's host lose power within its next `OPERATIONS_MAX` disk operations.
+fn schedule_power_cut(world: &mut World, cluster: &mut Cluster, fault: &Fault) {
+    let after = fault.draw / 2 % OPERATIONS_MAX;
+    let disk = &cluster.nodes()[fault.node].disk;
+    disk.faults(|faults| faults.power_lost_after = Some(after));
+    cut_power(world, cluster, fault);
 }
 
 /// Terminates the fault's host if its disk has lost power.

@@ -168,17 +168,12 @@ pub(super) fn accept(
     };
     batch.set_phase(conversation, Phase::Active(active), epoch);
     batch.set_owner(conversation, Some(offer.agent.clone()), epoch);
-    let display_name = batch
-        .pending_agent(&offer.agent)
-        .map_or("", |agent| &agent.profile.display_name);
-    let display_name = std::sync::Arc::from(display_name);
-    batch.push_item(
-        conversation,
-        ItemKind::Joined {
-            agent: offer.agent.clone(),
-            display_name,
-        },
-    );
+    let profile = batch.pending_agent(&offer.agent).map(|it| &it.profile);
+    let joined = ItemKind::Joined {
+        agent: offer.agent.clone(),
+        display_name: profile.map_or("", |it| &it.display_name).into(),
+    };
+    batch.push_item(conversation, joined);
     if !conversation.answered {
         let wait_ms = batch.now().since_ms(conversation.entered_at);
         let within = wait_ms <= batch.rules(conversation)?.service_level.threshold_ms;

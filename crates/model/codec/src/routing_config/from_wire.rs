@@ -210,7 +210,7 @@ fn requirement(stored: &pb::Requirement) -> DecodeResult<Requirement> {
 
 pub(crate) fn pool(stored: i32) -> DecodeResult<Pool> {
     match pb::Pool::try_from(stored) {
-        Ok(pb::Pool::Unspecified | pb::Pool::Floor) => Ok(Pool::Frontline),
+        Ok(pb::Pool::Unspecified | pb::Pool::Frontline) => Ok(Pool::Frontline),
         Ok(pb::Pool::Reserve) => Ok(Pool::Reserve),
         Ok(pb::Pool::BackOffice) => Ok(Pool::BackOffice),
         Ok(pb::Pool::Outsourcer) => Ok(Pool::Outsourcer),

@@ -160,7 +160,7 @@ fn requirement(requirement: &Requirement) -> pb::Requirement {
 
 pub(crate) fn pool(pool: Pool) -> pb::Pool {
     match pool {
-        Pool::Frontline => pb::Pool::Floor,
+        Pool::Frontline => pb::Pool::Frontline,
         Pool::Reserve => pb::Pool::Reserve,
         Pool::BackOffice => pb::Pool::BackOffice,
         Pool::Outsourcer => pb::Pool::Outsourcer,

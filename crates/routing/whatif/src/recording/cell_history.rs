@@ -312,7 +312,7 @@ impl CellHistory {
     fn record_duty_change(&mut self, agent: &Record) {
         let status = match agent.session {
             None => DutyStatus::LogOut,
-            Some(_) if self.omits(agent.is_simulated()) => DutyStatus::LogOut,
+            Some(_) if self.omits(agent.is_synthetic()) => DutyStatus::LogOut,
             Some(_) if !agent.is_reachable() => DutyStatus::NotReadyNow,
             Some(_) if agent.wants_work() => DutyStatus::Ready,
             // The agent chose to become not ready after their current work.

@@ -248,9 +248,9 @@ fn stats_are_recorded_per_entry_and_shared_when_unchanged() {
         shown.push((record.index, stats_of(state)));
         kept.extend(known.stats_history.last().cloned());
     }
-    for (index, floor) in shown {
+    for (index, stats) in shown {
         assert_eq!(
-            groups.check_stats(AppliedIndexes::new(), index, floor),
+            groups.check_stats(AppliedIndexes::new(), index, stats),
             Ok(())
         );
     }
