@@ -276,6 +276,9 @@ fn closing_held_conversation_resets_idle_time_only_if_agent_closes() {
         acd.wait_ms(300_000);
         let closing = by.clone().unwrap_or_else(|| acd.owner_actor(id));
         acd.close_by(id, closing).unwrap();
+        if by.is_none() {
+            acd.finish_wrap_up(id).unwrap();
+        }
         let found = idle_since(&acd) - began;
         assert_eq!(found, expected, "{by:?}, replied: {replied}");
     }
@@ -309,6 +312,7 @@ fn hold_time_is_not_handle_time() {
     acd.wait_ms(300_000);
     let by = acd.owner_actor(id);
     acd.close_by(id, by).unwrap();
+    acd.finish_wrap_up(id).unwrap();
     let ana = acd.state().agent(&agent("ana")).unwrap();
     assert_eq!((ana.handled, ana.worked_ms), (1, 40_000));
 }
