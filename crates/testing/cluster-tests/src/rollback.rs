@@ -164,6 +164,7 @@ async fn restored_follower_is_refused_reported_and_rebuilt() {
     let copy = cluster.copy(1);
     cluster.start(1).await;
     let id = cluster.write(1, "ann").await;
+    sleep(WATERMARK_EXCHANGE).await;
     cluster.roll_back(1, &copy).await;
     cluster.start(1).await;
     assert_stops_as_rolled_back(&cluster.nodes[1]).await;

@@ -200,6 +200,7 @@ pub const PURE: &[PureCrates] = &[
     PureCrates {
         crates: &["types", "acd", "topology"],
         allowed: &[
+            "caseless",
             "mutants",
             "serde",
             "serde_core",
@@ -207,7 +208,10 @@ pub const PURE: &[PureCrates] = &[
             "suggest",
             "thiserror",
             "thiserror-impl",
+            "tinyvec",
             "types",
+            "unicode-normalization",
+            "unicode-text",
             "xxhash-rust",
         ],
     },
@@ -218,6 +222,7 @@ pub const PURE: &[PureCrates] = &[
             "arrayvec",
             "blake3",
             "bytes",
+            "caseless",
             "cfg-if",
             "cobs",
             "constant_time_eq",
@@ -240,6 +245,7 @@ pub const PURE: &[PureCrates] = &[
             "suggest",
             "thiserror",
             "thiserror-impl",
+            "tinyvec",
             "toml",
             "toml_datetime", // parses dates but never reads the clock
             "toml_edit",
@@ -247,6 +253,8 @@ pub const PURE: &[PureCrates] = &[
             "toml_writer",
             "topology",
             "types",
+            "unicode-normalization",
+            "unicode-text",
             "winnow",
             "xxhash-rust",
         ],

@@ -149,6 +149,6 @@ fn chain_hash_of_known_log_is_stable() {
     chained.apply(send(99, "nobody hears this"));
     assert_eq!(
         chained.chain().to_string(),
-        "9543adfb91c7ba6c3767dc8896e3e092"
+        "9c23a1113172984294278864c725da61"
     );
 }

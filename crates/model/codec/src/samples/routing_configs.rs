@@ -21,6 +21,11 @@ use types::routing_config::{
 
 use super::{names, texts};
 
+/// Generates tags and topics in the normalized form that the parser returns.
+fn tags() -> impl Strategy<Value = String> {
+    texts().prop_map(|text| unicode_text::normalize_tag(&text))
+}
+
 fn levels() -> impl Strategy<Value = Level> {
     any::<u8>().prop_map(Level)
 }
@@ -280,7 +285,7 @@ fn agents() -> impl Strategy<Value = AgentProfile> {
         btree_map(names(), levels(), 0..3),
         btree_map(names(), any::<u32>(), 0..2),
     );
-    let traits = (any::<u8>(), pools(), btree_set(texts(), 0..3), of(names()));
+    let traits = (any::<u8>(), pools(), btree_set(tags(), 0..3), of(names()));
     (texts(), names(), any::<u32>(), tables, (texts(), traits)).prop_map(
         |(display_name, site, capacity, tables, (team, (tier, pool, tags, shift)))| AgentProfile {
             display_name,
@@ -355,7 +360,7 @@ fn intake_conditions() -> impl Strategy<Value = Expression<ContactAttribute>> {
 }
 
 fn recent() -> impl Strategy<Value = RecentContacts> {
-    (1_u32..9, 0_u64..1_000_000, of(texts())).prop_map(|(count_min, seconds, topic)| {
+    (1_u32..9, 0_u64..1_000_000, of(tags())).prop_map(|(count_min, seconds, topic)| {
         RecentContacts {
             count_min,
             within_ms: seconds * 1_000,
@@ -420,7 +425,7 @@ fn policies() -> impl Strategy<Value = RoutingPolicy> {
 fn rules() -> impl Strategy<Value = IntakeRule> {
     (
         (of(names()), of(names())),
-        of(texts()),
+        of(tags()),
         of(criteria()),
         names(),
         (milliseconds(), of(priorities())),
