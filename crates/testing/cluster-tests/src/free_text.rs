@@ -191,6 +191,24 @@ async fn write_agent_fields(client: &Client, markers: &mut Markers) {
     markers.read_back(&agent(client, FELIX).await);
 }
 
+async fn write_sign_out_reason(client: &Client, markers: &mut Markers) {
+    let name = "anna-becker";
+    let log_in = LogInRequest {
+        agent: name.to_owned(),
+        device_id: "desk".to_owned(),
+        ..Default::default()
+    };
+    client.agent().log_in(log_in).await.unwrap();
+    let sign_out = SignOutAgentRequest {
+        agent: name.to_owned(),
+        supervisor: "mia".to_owned(),
+        reason: markers.staff("SignOutAgentRequest.reason"),
+        ..Default::default()
+    };
+    client.supervisor().sign_out_agent(sign_out).await.unwrap();
+    markers.read_back(&agent(client, name).await);
+}
+
 async fn write_queue_fields(client: &Client, markers: &mut Markers) {
     let supervisor = client.supervisor();
     let get = GetQueueRequest {
@@ -440,6 +458,7 @@ async fn every_free_text_field_can_be_read_back() {
     let client = client_of(&env, &dev.api_addresses());
     let markers = &mut Markers::default();
     write_agent_fields(&client, markers).await;
+    write_sign_out_reason(&client, markers).await;
     write_queue_fields(&client, markers).await;
     let mut session = client.agent().start_session(AgentLogin {
         agent: GRACE.to_owned(),
