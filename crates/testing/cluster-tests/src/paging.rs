@@ -51,7 +51,7 @@ async fn open_conversations_appear_once_despite_offers_transfers_and_failover() 
     let dev = start_with_cell_per_site(&env).await;
     let client = client_of(&env, &dev.api_addresses()[..2]);
     let mut opened = Vec::new();
-    for (n, account) in (0..30).zip(["web-us", "web", "web-cn"].into_iter().cycle()) {
+    for (n, account) in (0..30).zip(["web-us", "web-de", "web-cn"].into_iter().cycle()) {
         let request = OpenRequest {
             account: account.to_owned(),
             customer: format!("customer-{n}"),
