@@ -37,7 +37,8 @@ pub fn new_table(names: &[&str]) -> Table {
 
 /// Renders a table with every line indented by two spaces.
 pub fn render_table(table: &Table) -> String {
-    let lines = table.0.lines();
+    // `comfy_table` adds its own reset after a styled cell, which would be escaped on output.
+    let lines = table.0.lines().map(|row| row.replace("\x1b[0m", ""));
     lines.map(|row| format!("  {}\n", row.trim_end())).collect()
 }
 

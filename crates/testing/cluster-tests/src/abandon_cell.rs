@@ -14,7 +14,7 @@ use server::dev::DevOptions;
 use tokio::time::timeout;
 
 use crate::conversations::{WAIT, client_of, formed_with};
-use crate::dev_cluster::status_until;
+use crate::dev_cluster::{cell_with_home, status_until};
 use crate::late_site::{
     cell_of, four_site_config, join_site_on, open, open_in_other_cell, pause_city,
 };
@@ -30,13 +30,6 @@ fn machine(env: &Env) -> Env {
 
 fn has_group(status: &GetStatusResponse, name: &str) -> bool {
     status.groups.iter().any(|group| group.group == name)
-}
-
-fn cell_with_home(node: &Node, site: &str) -> String {
-    let control = node.inspector().control();
-    let mut cells = control.cells.values();
-    let cell = cells.find(|cell| cell.home.as_str() == site);
-    cell.expect("the site has a cell").name.clone()
 }
 
 async fn abandon_cell(client: &Client, cell: &str) -> Result<(), ErrorReason> {

@@ -58,6 +58,14 @@ pub(super) async fn status_until(
     }
 }
 
+/// Returns the name of a site's cell, which depends on the order in which the sites joined.
+pub(crate) fn cell_with_home(node: &Node, site: &str) -> String {
+    let control = node.inspector().control();
+    let mut cells = control.cells.values();
+    let cell = cells.find(|cell| cell.home.as_str() == site);
+    cell.expect("the site has a cell").name.clone()
+}
+
 /// Returns true if the cluster is healthy and the reported cell has adopted the routing
 /// configuration.
 fn is_ok(status: &GetStatusResponse) -> bool {

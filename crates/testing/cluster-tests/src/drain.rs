@@ -11,7 +11,7 @@ use tonic_types::StatusExt as _;
 use topology::leadership::FAILBACK_DELAY_MS;
 
 use crate::conversations::{client_of, open_conversation, read_until};
-use crate::dev_cluster::status_until;
+use crate::dev_cluster::{cell_with_home, status_until};
 use crate::multi_cell::{open_about_flights, start_with_cell_per_site};
 use crate::sites::site_state;
 use crate::stubs::{ConversationStream, Stubs, connect};
@@ -81,7 +81,8 @@ async fn drained_site_has_no_leaders_or_clients_until_resumed() {
     };
     operator.cluster.resume(resume).await.unwrap();
     tokio::time::sleep(Duration::from_millis(FAILBACK_DELAY_MS)).await;
-    let home = |status: &GetStatusResponse| led_groups(status, "fra-n1") == ["c2"];
+    let home =
+        |status: &GetStatusResponse| led_groups(status, "fra-n1") == [cell_with_home(near, "fra")];
     let status = status_until(&env, near, home).await;
     assert_eq!(site_state(&status, "fra"), SiteState::Up);
     dev.shutdown().await;
@@ -120,7 +121,7 @@ async fn draining_node_leads_until_its_clients_leave_and_other_clients_stay() {
     // One of the two streams is moved immediately, and the other after ten seconds.
     tokio::time::sleep(Duration::from_secs(5)).await;
     let status = status_until(&env, near, |status| streams(status, "fra-n1") == 1).await;
-    assert!(led_groups(&status, "fra-n1").contains(&"c2".to_owned()));
+    assert!(led_groups(&status, "fra-n1").contains(&cell_with_home(near, "fra")));
     let empty = |status: &GetStatusResponse| {
         led_groups(status, "fra-n1").is_empty() && streams(status, "fra-n1") == 0
     };

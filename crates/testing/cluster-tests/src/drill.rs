@@ -6,7 +6,7 @@ use server::dev::DevCluster;
 use tokio::time::{Duration, timeout};
 
 use crate::conversations::{WAIT, client_of, open_conversation, texts};
-use crate::dev_cluster::{status, status_until};
+use crate::dev_cluster::{cell_with_home, status, status_until};
 use crate::multi_cell::start_with_cell_per_site;
 use crate::sites::site_state;
 use crate::stubs::Stubs;
@@ -110,7 +110,7 @@ async fn drilled_site_fails_over_and_returns_automatically() {
     let started = operator.cluster.start_drill(withdraw).await.unwrap();
     assert_eq!(started.into_inner().nodes, ["fra-n1"]);
     let others_lead = |status: &GetStatusResponse| {
-        let leader = leader(status, "c2");
+        let leader = leader(status, &cell_with_home(near, "fra"));
         site_state(status, "fra") == SiteState::Down && !leader.is_empty() && leader != "fra-n1"
     };
     status_until(&env, near, others_lead).await;

@@ -23,7 +23,7 @@ use crate::conversations::{
     WAIT, client_of, formed_with, open_conversation, open_conversation_as, slow_heartbeat_options,
     texts,
 };
-use crate::dev_cluster::{join_node_at, join_second_node, status, status_until};
+use crate::dev_cluster::{cell_with_home, join_node_at, join_second_node, status, status_until};
 use crate::error_reasons::formed;
 use crate::late_site;
 use crate::sites::site_state;
@@ -299,12 +299,13 @@ async fn successor_site_permanently_takes_over_dead_site_cell_with_its_data() {
         successor: "gru".to_owned(),
         ..ReplaceSiteRequest::default()
     };
+    let cell = cell_with_home(sha, "iad");
     let replaced = near.cluster.replace_site(request).await.unwrap();
-    assert_eq!(replaced.into_inner().cells, ["c3"]);
+    assert_eq!(replaced.into_inner().cells, [cell.as_str()]);
     sleep(FAILBACK_WAIT).await;
     let is_replaced = |status: &GetStatusResponse| {
         let is_removed = status.nodes.iter().all(|node| node.node != "iad-n1");
-        is_removed && leads(status, "c3", "gru-n1") && status.health() == Health::Ok
+        is_removed && leads(status, &cell, "gru-n1") && status.health() == Health::Ok
     };
     status_until(&env, sha, is_replaced).await;
     assert_eq!(texts(&client, &id).await, ["hello"]);

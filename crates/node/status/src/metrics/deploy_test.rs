@@ -105,7 +105,7 @@ fn runbook_recommends_skip_before_replacing_halted_replica() {
         .split("\n## ")
         .find(|section| section.starts_with("Replica halted"));
     let section = section.unwrap();
-    let skip = section.find("`antiphon cell skip --cell main --index INDEX --reason TEXT`");
+    let skip = section.find("`antiphon cell skip --cell c1 --index INDEX --reason TEXT`");
     let replace = section.find("join a new");
     assert!(skip.is_some() && skip < replace, "{section}");
 }
