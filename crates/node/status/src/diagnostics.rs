@@ -55,7 +55,7 @@ pub(super) fn diagnose(status: &mut GetStatusResponse) {
     let formed = status.groups.len() > 1;
     for (group, survived) in status.groups.iter().zip(&survived) {
         problems.extend(group_problem(group, *survived, formed));
-        problems.extend(super::replica_reports::problems(group));
+        problems.extend(super::replica_reports::problems(group, &status.nodes));
         problems.extend(archive_backlog_problem(group));
     }
     if status.routing_config_version == 0 {

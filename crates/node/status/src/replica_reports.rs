@@ -3,8 +3,10 @@
 //! A leader knows only what a member acknowledged in the past. Lag and fault tolerance must reflect
 //! what the member has now.
 
-use proto_api::v1::GroupView;
+use proto_api::v1::{GroupView, NodeView};
 use proto_internal::raft::v1::NodeStatusResponse;
+
+use crate::identity_conflicts::is_rolled_back;
 
 /// The lag, in entries, above which a member does not count toward fault tolerance. By default, such
 /// a member needs a snapshot before it can acknowledge a new write.
@@ -27,8 +29,11 @@ pub(crate) fn merge(groups: &mut [GroupView], report: &NodeStatusResponse) {
 }
 
 /// Returns one message for each voter whose node responds but that cannot help to commit writes.
-pub(crate) fn problems(group: &GroupView) -> impl Iterator<Item = String> {
+/// A rolled-back node is reported separately.
+pub(crate) fn problems(group: &GroupView, nodes: &[NodeView]) -> impl Iterator<Item = String> {
+    let is_reported = |name: &str| nodes.iter().any(|it| it.node == name && is_rolled_back(it));
     let unavailable = group.members.iter().filter(|it| it.voter && it.unavailable);
+    let unavailable = unavailable.filter(move |member| !is_reported(&member.node));
     unavailable.map(|member| {
         format!(
             "the replica of {} on node {} is not running, far behind or unable to write, so it \
@@ -40,7 +45,7 @@ pub(crate) fn problems(group: &GroupView) -> impl Iterator<Item = String> {
 
 #[cfg(test)]
 mod tests {
-    use proto_api::v1::{MemberView, NodeView};
+    use proto_api::v1::MemberView;
 
     use super::*;
 
@@ -69,7 +74,7 @@ mod tests {
         };
         let mut groups = [view(committed, committed)];
         merge(&mut groups, &report);
-        let is_available = problems(&groups[0]).next().is_none();
+        let is_available = problems(&groups[0], &[]).next().is_none();
         (groups[0].members[0].lag, is_available)
     }
 

@@ -287,8 +287,7 @@ impl Cluster {
     /// Replaces every node that left permanently or that cannot rejoin under its old name.
     pub fn replace_lost(&mut self, world: &mut World, params: &RunParams) {
         for index in 0..self.nodes.len() {
-            let node = &self.nodes[index];
-            if node.has_left || node.name_conflict || node.is_rolled_back {
+            if self.nodes[index].has_left || self.nodes[index].name_conflict {
                 self.replace(world, index, params);
             }
         }

@@ -540,12 +540,6 @@ fn validate(records: &[ArchiveRecord]) -> Result<(), ArchiveError> {
             what,
         })
     };
-    if records.len() > APPEND_RECORDS_MAX || (records.len() > 1 && bytes > APPEND_BYTES_MAX) {
-        return refused(
-            first,
-            "the batch exceeds the record or byte limit for one append",
-        );
-    }
     for record in records {
         let labels = record.labels.iter().map(|label| &label.name);
         let names = record.agents.iter().chain(labels);
@@ -566,6 +560,12 @@ fn validate(records: &[ArchiveRecord]) -> Result<(), ArchiveError> {
         if day_from_unix_ms(record.closed_wall_ms).is_none_or(|day| day == u16::MAX) {
             return refused(record, "the close time is out of range");
         }
+    }
+    if records.len() > APPEND_RECORDS_MAX || (records.len() > 1 && bytes > APPEND_BYTES_MAX) {
+        return refused(
+            first,
+            "the batch exceeds the record or byte limit for one append",
+        );
     }
     Ok(())
 }
