@@ -234,19 +234,19 @@ impl<'g> FaultInjector<'g> {
             .into_iter()
             .flat_map(|selector| self.nodes(selector, roles))
         {
-            let (machines, data) = (&self.machines[at], &self.cluster.nodes[at].data);
+            let (machine, data) = (&self.machines[at], &self.cluster.nodes[at].data);
             match action {
                 FaultAction::ShiftClock { shift_s, .. } => {
-                    machines.shim_control()?.shift_wall_s(*shift_s)?
+                    machine.shim_control()?.shift_wall_s(*shift_s)?
                 }
                 FaultAction::SlowSync { by_ms, .. } => {
-                    machines.shim_control()?.slow_syncs_ms(*by_ms)?
+                    machine.shim_control()?.slow_syncs_ms(*by_ms)?
                 }
                 FaultAction::FailSync { times, .. } => {
-                    machines.shim_control()?.fail_syncs(*times)?
+                    machine.shim_control()?.fail_syncs(*times)?
                 }
-                FaultAction::FillDisk { .. } => machines.disk()?.fill()?,
-                FaultAction::FreeDisk { .. } => machines.disk()?.free()?,
+                FaultAction::FillDisk { .. } => machine.disk()?.fill()?,
+                FaultAction::FreeDisk { .. } => machine.disk()?.free()?,
                 FaultAction::FlipBit { file, .. } => damage::flip_bit(data, *file)?,
                 FaultAction::Truncate { file, .. } => damage::truncate(data, *file)?,
                 FaultAction::CopyData { .. } => damage::copy_data(data)?,
@@ -349,8 +349,8 @@ impl<'g> FaultInjector<'g> {
     /// Fails if a process cannot be started.
     pub fn heal(&mut self) -> anyhow::Result<()> {
         self.network.restore_links();
-        for machines in &self.machines {
-            machines.heal()?;
+        for machine in &self.machines {
+            machine.heal()?;
         }
         for at in self.frozen.clone() {
             self.thaw(at)?;
@@ -412,8 +412,8 @@ impl<'g> FaultInjector<'g> {
         self.power_on(at);
         self.save_log(at);
         self.disk_faulted.remove(&at);
-        let machines = &mut self.machines[at];
-        let prepare_dir = |home: &Path| machines.prepare_replacement(home);
+        let machine = &mut self.machines[at];
+        let prepare_dir = |home: &Path| machine.prepare_replacement(home);
         match action {
             FaultAction::ReplaceSite { .. } => drop(self.cluster.recreate(at, prepare_dir).await?),
             _ => self.cluster.replace(at, prepare_dir).await?,

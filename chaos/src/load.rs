@@ -78,7 +78,7 @@ pub fn routing_config(scenario: &Scenario) -> String {
 impl LoadGenerator {
     /// Creates a load generator without any clients.
     pub fn new(scenario: &Scenario, checker: &Checker, dialogues: &Dialogues) -> Self {
-        let (signal_fault, pulses) = watch::channel(0);
+        let (pulse_tx, pulses) = watch::channel(0);
         let (stop, stops) = watch::channel(false);
         Self {
             shared: WorkloadState::new(checker, scenario.load.pause_ms),
@@ -87,7 +87,7 @@ impl LoadGenerator {
                 faults: pulses,
                 stop: stops,
             },
-            signal_fault,
+            signal_fault: pulse_tx,
             stop,
             customers: Vec::new(),
             agents: Vec::new(),

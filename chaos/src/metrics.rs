@@ -302,10 +302,10 @@ impl<'c> CustomerHistory<'c> {
         let shows = |call: &&&Call| {
             let (called, returned) = (call.call_ns / 1_000, call.return_ns.unwrap_or(0) / 1_000);
             let is_after = called >= from_us || returned >= from_us + grace_us;
-            let all_served = position.is_none_or(|position| is_queued_or_assigned(call, position));
+            let is_placed = position.is_none_or(|position| is_queued_or_assigned(call, position));
             call.outcome == Outcome::Ok
                 && !is_ended(call)
-                && all_served
+                && is_placed
                 && is_after
                 && returned <= until_us
         };
@@ -542,14 +542,14 @@ pub fn reads_failed(calls: &[Call], timeline: &RunTimeline) -> usize {
 /// level. Calls that overlap an isolation of the client's site are excluded.
 pub fn calls_failed_percent(calls: &[Call], timeline: &RunTimeline) -> Option<f64> {
     let ended_us = timeline.rounds.last()?.ended_us;
-    let has_pending_request = |call: &&Call| {
+    let is_counted = |call: &&Call| {
         let called_us = call.call_ns / 1_000;
         client_site(&call.client).is_some()
             && !matches!(call.op.as_ref(), "late" | "gone")
             && (timeline.loaded_us..ended_us).contains(&called_us)
             && !is_isolated(call, timeline)
     };
-    let counted: Vec<&Call> = calls.iter().filter(has_pending_request).collect();
+    let counted: Vec<&Call> = calls.iter().filter(is_counted).collect();
     // An agent's call may be refused because the customer has left in the meantime. That is a valid
     // response.
     let is_failed = |call: &&&Call| match call.outcome {

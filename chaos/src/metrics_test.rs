@@ -188,7 +188,7 @@ fn repeated_unknown_outcomes_count_as_in_doubt() {
 
 #[test]
 fn opens_in_doubt_is_unmeasured_if_no_open_failed() {
-    let start_failure = |client: &str, from_ms: u64, reason: &str| Call {
+    let failed_open = |client: &str, from_ms: u64, reason: &str| Call {
         value: json!({ "reason": reason }),
         ..failed(client, "open", from_ms)
     };
@@ -198,9 +198,9 @@ fn opens_in_doubt_is_unmeasured_if_no_open_failed() {
         None
     );
     assert_eq!(in_doubt(&[failed("talk-fra-0", "send", 2_000)]), None);
-    let failed_with_reason = start_failure("pass-fra-0", 2_000, "RESOURCE_EXHAUSTED");
+    let failed_with_reason = failed_open("pass-fra-0", 2_000, "RESOURCE_EXHAUSTED");
     assert_eq!(in_doubt(&[failed_with_reason]), Some(0));
-    let silent = [2_000, 3_000].map(|at| start_failure("pass-fra-0", at, "UNREACHABLE"));
+    let silent = [2_000, 3_000].map(|at| failed_open("pass-fra-0", at, "UNREACHABLE"));
     assert_eq!(in_doubt(&silent), Some(1));
 }
 

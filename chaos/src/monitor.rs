@@ -141,8 +141,8 @@ impl ClusterMonitor {
     /// Returns the observed leader of `group` with the highest term.
     pub fn leader(&self, group: &str) -> Option<String> {
         let leads = self.observations.leaders.lock();
-        let hash_reassign = leads.iter().filter(|leads| leads.group == group);
-        let last = hash_reassign.max_by_key(|leads| leads.term);
+        let of_group = leads.iter().filter(|leads| leads.group == group);
+        let last = of_group.max_by_key(|leads| leads.term);
         last.map(|leads| leads.node.clone())
     }
 

@@ -64,8 +64,8 @@ impl TestNetwork {
     /// Fails if a thread cannot be started.
     pub fn loopback(scenario: &Scenario) -> anyhow::Result<Self> {
         let seeds = scenario.seed + 1..;
-        let client_runtimes = scenario.sites.iter().zip(seeds);
-        let client_runtimes: anyhow::Result<_> = client_runtimes
+        let sites = scenario.sites.iter().zip(seeds);
+        let client_runtimes: anyhow::Result<_> = sites
             .map(|(_, seed)| ClientRuntime::start(None, seed))
             .collect();
         Ok(Self {

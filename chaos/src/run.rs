@@ -147,8 +147,8 @@ impl<'r> ScenarioRun<'r> {
         let config_path = dir.join("routing.toml");
         std::fs::write(&config_path, routing_config(scenario))?;
         let mut locations = network.placements(scenario);
-        for (location, machines) in locations.iter_mut().zip(&machines) {
-            location.env = machines.env();
+        for (location, machine) in locations.iter_mut().zip(&machines) {
+            location.env = machine.env();
         }
         let setup = ClusterSetup {
             locations,

@@ -120,11 +120,11 @@ impl SimulatedAgent {
                 };
                 let id = summary.conversation_id;
                 readers::observed(&self.ctx, &id, &held.items);
-                let has_pending_request = held.items.iter().rev().find_map(is_from_customer);
+                let last_is_from_customer = held.items.iter().rev().find_map(is_from_customer);
                 let held = Assignment {
                     customer: summary.customer,
                     epoch: summary.owner_epoch,
-                    unanswered: usize::from(has_pending_request.unwrap_or(false)),
+                    unanswered: usize::from(last_is_from_customer.unwrap_or(false)),
                     is_answering: false,
                 };
                 self.assigned.insert(id.clone(), held);

@@ -55,8 +55,8 @@ pub(crate) fn shifts(
     let roster = router::roster(&of.config);
     let mut listed = of.config.agents.iter().filter(|(name, profile)| {
         let is_planned = profile.shift.is_some() || profile.pool == Pool::Reserve;
-        let has_pending_request = request.site.is_empty() || profile.site.as_str() == request.site;
-        is_planned && has_pending_request && name.as_str() > request.page_token.as_str()
+        let matches_site = request.site.is_empty() || profile.site.as_str() == request.site;
+        is_planned && matches_site && name.as_str() > request.page_token.as_str()
     });
     let size = limits::AGENTS_PAGE.size(request.page_size);
     let page = listed.by_ref().take(size);

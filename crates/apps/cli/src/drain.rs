@@ -151,7 +151,7 @@ impl DrainProgress {
     ) -> Self {
         let nodes: Vec<&api::NodeView> =
             status.nodes.iter().filter(|node| includes(node)).collect();
-        let is_in_state = |name: &str| nodes.iter().any(|node| node.node == name);
+        let is_selected = |name: &str| nodes.iter().any(|node| node.node == name);
         let sites = status.stats.iter().flat_map(|stats| &stats.sites);
         let down = sites.filter(|site| site.state() == api::SiteState::Down);
         let down: Vec<&str> = down.map(|site| &*site.site).collect();
@@ -159,11 +159,11 @@ impl DrainProgress {
         let unreachable = nodes.iter().filter(|node| !node.reachable && !is_off(node));
         let votes = |group: &&api::GroupView| {
             let mut members = group.members.iter();
-            members.any(|member| member.voter && is_in_state(&member.node))
+            members.any(|member| member.voter && is_selected(&member.node))
         };
         let group_name = |group: &api::GroupView| group.group.clone();
         let groups = || status.groups.iter();
-        let leads = groups().filter(|group| is_in_state(&group.leader));
+        let leads = groups().filter(|group| is_selected(&group.leader));
         let is_all_off = nodes.iter().all(|node| is_off(node));
         let leaderless =
             groups().filter(|group| group.leader.is_empty() && votes(group) && !is_all_off);

@@ -69,7 +69,7 @@ async fn campaign_loop(raft: RaftInstance, shared: Arc<ReplicaShared>, transport
         }
         if campaign_at.is_none_or(|campaign_at| campaign_at > Instant::now()) {
             let until = campaign_at.unwrap_or_else(|| Instant::now() + lease);
-            let has_name = tokio::select! {
+            let was_notified = tokio::select! {
                 biased;
                 () = platform::changed(&mut rejected_candidate) => true,
                 () = sleep_until(until) => false,
@@ -80,7 +80,7 @@ async fn campaign_loop(raft: RaftInstance, shared: Arc<ReplicaShared>, transport
             last_contact = *shared.last_leader_contact.lock();
             let lease_expired =
                 last_contact.is_some_and(|last| last.elapsed() >= profile.lease_expiry());
-            if !(has_name && is_needed && lease_expired) {
+            if !(was_notified && is_needed && lease_expired) {
                 continue;
             }
         }

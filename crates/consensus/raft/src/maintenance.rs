@@ -448,10 +448,10 @@ impl GroupMaintenance {
             .map_err(io::Error::other)?;
         let laggard = self.pins_old_segments();
         let alive = Arc::new(());
-        let has_pending_request = Arc::downgrade(&alive);
+        let weak_alive = Arc::downgrade(&alive);
         let freezing = self.raft.with_state_machine(move |replica| {
             // Skip the capture if the caller has already stopped waiting.
-            let frozen = has_pending_request.upgrade().and_then(|_| replica.freeze());
+            let frozen = weak_alive.upgrade().and_then(|_| replica.freeze());
             Box::pin(async move { frozen })
         });
         let frozen = self.shared.unless_blocked_on_disk(freezing).await?;

@@ -30,10 +30,10 @@ impl State {
         let count = |counts: &BTreeMap<SiteId, u32>| counts.get(site).copied().unwrap_or(0);
         let taken = count(&self.indexes.outsourced);
         let within_hour = taken.saturating_add(count(&self.indexes.outsourced_last_hour));
-        let simultaneous_targets = found.outsourced_max.map(|max| max.saturating_sub(taken));
+        let concurrent = found.outsourced_max.map(|max| max.saturating_sub(taken));
         let by_hour = found.outsourced_per_hour;
         let by_hour = by_hour.map(|max| max.saturating_sub(within_hour));
-        simultaneous_targets.into_iter().chain(by_hour).min()
+        concurrent.into_iter().chain(by_hour).min()
     }
 
     /// Returns true if an agent is outsourced under a contract with an hourly limit.
@@ -98,8 +98,8 @@ impl State {
         let site = &agent.profile.site;
         let found = self.routing_config()?.sites.get(site)?;
         let taken = self.indexes.outsourced.get(site).copied().unwrap_or(0);
-        let simultaneous_targets = found.outsourced_max.filter(|max| *max <= taken);
-        let limit = simultaneous_targets.or(found.outsourced_per_hour)?;
+        let concurrent = found.outsourced_max.filter(|max| *max <= taken);
+        let limit = concurrent.or(found.outsourced_per_hour)?;
         self.is_contract_full(agent).then(|| Refusal::ContractFull {
             agent: name.clone(),
             site: site.clone(),
@@ -221,9 +221,8 @@ impl State {
         let late: Vec<&AvailableAgent> = late.collect();
         let spares = class.available.sets().map(|(contract, set)| {
             let theirs = late.iter().filter(|free| free.contract == *contract);
-            let late_response_refusal: u64 =
-                theirs.map(|free| u64::from(free.spare_capacity)).sum();
-            let spare = set.spare_capacity.saturating_sub(late_response_refusal);
+            let late_capacity: u64 = theirs.map(|free| u64::from(free.spare_capacity)).sum();
+            let spare = set.spare_capacity.saturating_sub(late_capacity);
             let left = contract.as_ref();
             let left = left.and_then(|site| self.contract_headroom(site));
             left.map_or(spare, |left| spare.min(left.into()))

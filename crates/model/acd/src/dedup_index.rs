@@ -166,12 +166,12 @@ mod tests {
     fn index_built_from_iterator_finds_every_tag() {
         for count in [0, 1, 31, 32, 33, 64, 500] {
             let tags: Vec<u32> = (1..=count).map(|n| n * 7).collect();
-            let simultaneous_targets: MessageDedupIndex = tags.iter().copied().collect();
-            assert_eq!(simultaneous_targets.tags(), tags);
+            let collected: MessageDedupIndex = tags.iter().copied().collect();
+            assert_eq!(collected.tags(), tags);
             for (position, tag) in tags.iter().enumerate() {
-                assert_eq!(found(&simultaneous_targets, *tag), [position]);
+                assert_eq!(found(&collected, *tag), [position]);
             }
-            assert_eq!(found(&simultaneous_targets, 3), [0; 0]);
+            assert_eq!(found(&collected, 3), [0; 0]);
         }
     }
 }

@@ -292,11 +292,11 @@ impl ConversationEntries {
 
 fn is_parked(state: &State, conversation: &Conversation) -> bool {
     let config = state.routing_config_at(conversation.class_config_version);
-    let by_config = config
+    let is_paused_by_config = config
         .and_then(|config| config.queues.get(&conversation.queue))
         .is_some_and(|queue| queue.paused);
     let record = state.queues.get(&conversation.queue);
-    by_config
+    is_paused_by_config
         || record
             .is_some_and(|record| record.is_parked(QueueSortKey::from_conversation(conversation)))
 }
@@ -572,9 +572,9 @@ impl State {
         agent: &Agent,
         index: &AgentIndex,
     ) -> BTreeMap<ClassId, Option<AvailableAgent>> {
-        let mut memberships_of = BTreeMap::new();
+        let mut memberships = BTreeMap::new();
         if agent.session.is_none() {
-            return memberships_of;
+            return memberships;
         }
         let is_outsourced = agent.profile.pool == Pool::Outsourcer;
         let mut channels: Vec<(&ChannelId, u32)> = Vec::new();
@@ -600,9 +600,9 @@ impl State {
                 contract: is_outsourced.then(|| agent.profile.site.clone()),
                 costs: index.costs.clone(),
             });
-            memberships_of.insert(*id, free);
+            memberships.insert(*id, free);
         }
-        memberships_of
+        memberships
     }
 
     /// Rebuilds all indexes from the stored state.

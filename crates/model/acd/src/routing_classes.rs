@@ -372,13 +372,13 @@ impl RoutingClasses {
         skipped_agents: &[AgentId],
     ) -> Option<(u64, &'c AgentId)> {
         let late = self.short_on_time.get(queue);
-        let has_pending_request = |key: &&AgentRank| {
+        let is_candidate = |key: &&AgentRank| {
             late.is_none_or(|late| !late.contains(&key.agent))
                 && !skipped_agents.contains(&key.agent)
         };
         let priced = class.available.grouped_by_costs(&self.at_contract_limit);
         let firsts = priced.filter_map(|(price, keys)| {
-            let first = keys.iter().find(has_pending_request)?;
+            let first = keys.iter().find(is_candidate)?;
             Some((*price.get(cost_index)?, first))
         });
         let (cost_ms, first) = firsts.min()?;

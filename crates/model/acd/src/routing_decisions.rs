@@ -168,8 +168,8 @@ pub(crate) fn record_offer_outcome(
     outcome: OfferOutcome,
 ) {
     let mut newest_first = decisions.iter_mut().rev();
-    let cell_for_agent = newest_first.find(|decision| decision.chosen.as_ref() == Some(agent));
-    if let Some(decision) = cell_for_agent.filter(|decision| decision.outcome.is_none()) {
+    let latest_for_agent = newest_first.find(|decision| decision.chosen.as_ref() == Some(agent));
+    if let Some(decision) = latest_for_agent.filter(|decision| decision.outcome.is_none()) {
         Arc::make_mut(decision).outcome = Some(outcome);
     }
 }

@@ -92,8 +92,8 @@ impl StaffingIndex {
             if !self.counts.contains_key(queue) {
                 self.counts.insert(queue.clone(), BTreeMap::new());
             }
-            if let Some(queue_request) = self.counts.get_mut(queue) {
-                let count = queue_request.entry((step, site.clone())).or_default();
+            if let Some(of_queue) = self.counts.get_mut(queue) {
+                let count = of_queue.entry((step, site.clone())).or_default();
                 count.present += 1;
                 count.ready += usize::from(entry.duty_level == DutyLevel::Ready);
             }
@@ -102,27 +102,27 @@ impl StaffingIndex {
 
     pub(crate) fn remove(&mut self, entry: &StaffingEntry) {
         for (queue, step, site) in entry.keys() {
-            let Some(queue_request) = self.counts.get_mut(queue) else {
+            let Some(of_queue) = self.counts.get_mut(queue) else {
                 continue;
             };
             let key = (step, site.clone());
-            if let Some(count) = queue_request.get_mut(&key) {
+            if let Some(count) = of_queue.get_mut(&key) {
                 count.present = count.present.saturating_sub(1);
                 let served = usize::from(entry.duty_level == DutyLevel::Ready);
                 count.ready = count.ready.saturating_sub(served);
                 if count.present == 0 {
-                    queue_request.remove(&key);
+                    of_queue.remove(&key);
                 }
             }
-            if queue_request.is_empty() {
+            if of_queue.is_empty() {
                 self.counts.remove(queue);
             }
         }
     }
 
     fn count(&self, (queue, step, residency): StaffingQuery<'_>, duty_level: DutyLevel) -> usize {
-        let queue_request = self.counts.get(queue).into_iter().flatten();
-        let counts = queue_request.filter(|((of, site), _)| *of == step && residency.allows(site));
+        let of_queue = self.counts.get(queue).into_iter().flatten();
+        let counts = of_queue.filter(|((of, site), _)| *of == step && residency.allows(site));
         let counts = counts.map(|(_, count)| match duty_level {
             DutyLevel::Ready => count.ready,
             DutyLevel::Absent | DutyLevel::Present => count.present,

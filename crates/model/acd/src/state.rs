@@ -217,8 +217,8 @@ impl State {
     /// number has no meaning here.
     pub fn offered(&self, offer: OfferId) -> Option<&Arc<Conversation>> {
         let offers = &self.indexes.offers;
-        let is_in_test_trace = offer.cell == self.meta.cell;
-        let index = offers.get(&offer_key(offer)).filter(|_| is_in_test_trace)?;
+        let is_local = offer.cell == self.meta.cell;
+        let index = offers.get(&offer_key(offer)).filter(|_| is_local)?;
         self.conversations.get(index)
     }
 

@@ -269,7 +269,7 @@ fn conversation_commands() -> BoxedStrategy<Command> {
 
 fn supervisor_commands() -> BoxedStrategy<Command> {
     let of_conversation = || (conversations(), request_ids(), names(), texts());
-    let queue_request = || {
+    let queue_action = || {
         (names(), request_ids(), names(), texts()).prop_map(
             |(queue, request_id, supervisor, reason)| QueueAction {
                 queue,
@@ -305,8 +305,8 @@ fn supervisor_commands() -> BoxedStrategy<Command> {
                 reason: of.3,
             })
         }),
-        queue_request().prop_map(Command::PauseQueue),
-        queue_request().prop_map(Command::ResumeQueue),
+        queue_action().prop_map(Command::PauseQueue),
+        queue_action().prop_map(Command::ResumeQueue),
         (names(), 0_u8..3, vec(names(), 0..3)).prop_map(|(agent, shift, no_time_queues)| {
             let shift = [Shift::On, Shift::Ending, Shift::Over][usize::from(shift)];
             Command::SetShift(SetShift {
@@ -598,7 +598,7 @@ fn opening_commands() -> BoxedStrategy<Command> {
 }
 
 fn opens() -> impl Strategy<Value = Open> {
-    let cell_for_customer = (request_ids(), names(), names(), texts(), names());
+    let customer_fields = (request_ids(), names(), names(), texts(), names());
     let work_event = (
         proptest::option::of(names()),
         proptest::option::of(names()),
@@ -619,7 +619,7 @@ fn opens() -> impl Strategy<Value = Open> {
             proptest::option::of(decisions()),
         ),
     );
-    (cell_for_customer, work_event, message_fields).prop_map(|(customer, work, message)| Open {
+    (customer_fields, work_event, message_fields).prop_map(|(customer, work, message)| Open {
         request_id: customer.0,
         account: customer.1,
         customer: customer.2,

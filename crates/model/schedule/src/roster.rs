@@ -295,16 +295,14 @@ fn overtimes(
         let Some(monday) = monday_of(period.date) else {
             continue;
         };
-        let (_, max_week_ms) = weeks.entry(monday).or_insert((period.from_ms, 0));
-        *max_week_ms += period.until_ms.saturating_sub(period.from_ms.max(done_ms));
+        let (_, week_ms) = weeks.entry(monday).or_insert((period.from_ms, 0));
+        *week_ms += period.until_ms.saturating_sub(period.from_ms.max(done_ms));
         done_ms = done_ms.max(period.until_ms);
     }
     let over = weeks
         .into_iter()
-        .filter_map(|(monday, (start_ms, max_week_ms))| {
-            let excess_ms = max_week_ms
-                .checked_sub(week_ms_max)
-                .filter(|over| *over > 0)?;
+        .filter_map(|(monday, (start_ms, week_ms))| {
+            let excess_ms = week_ms.checked_sub(week_ms_max).filter(|over| *over > 0)?;
             Some((
                 monday,
                 ScheduleWarning::Overtime {

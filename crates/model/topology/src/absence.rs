@@ -87,21 +87,21 @@ impl AbsenceTracker {
             since.is_some_and(|since| node.absent || now_ms.saturating_sub(*since) >= within_ms)
         };
         let active = topology.member_nodes().filter(|(_, node)| node.is_active());
-        let is_agent_absent = active.map(|(id, node)| {
-            let is_agent_absent = unreachable_nodes.contains(&id) || is_fully_drained(id, node);
-            (id, is_agent_absent, node.absent)
+        let absences = active.map(|(id, node)| {
+            let should_be_absent = unreachable_nodes.contains(&id) || is_fully_drained(id, node);
+            (id, should_be_absent, node.absent)
         });
-        let changes: Vec<(NodeId, bool)> = is_agent_absent
-            .filter(|(_, is_agent_absent, absent)| is_agent_absent != absent)
-            .map(|(id, is_agent_absent, _)| (id, is_agent_absent))
+        let changes: Vec<(NodeId, bool)> = absences
+            .filter(|(_, should_be_absent, absent)| should_be_absent != absent)
+            .map(|(id, should_be_absent, _)| (id, should_be_absent))
             .collect();
         let since = |id: &NodeId| self.since.get(id).copied().unwrap_or(now_ms);
         let started: BTreeMap<NodeId, u64> =
             changes.iter().map(|(id, _)| (*id, since(id))).collect();
         self.since = started;
         let mut due = changes;
-        due.retain(|(id, is_agent_absent)| {
-            let after_ms = match is_agent_absent {
+        due.retain(|(id, should_be_absent)| {
+            let after_ms = match should_be_absent {
                 true => ABSENT_AFTER_MS,
                 false => PRESENT_AFTER_MS,
             };

@@ -146,14 +146,13 @@ fn fault_tolerance_is_never_below_one_voter_per_site() {
         for id in &absent {
             declare(&mut bench, *id, true);
         }
-        let single_capacity = [(FRA, FRA_2), (SHA, SHA_2), (IAD, IAD_2)];
-        let single_capacity =
-            single_capacity.map(|(first, second)| match absent.contains(&first) {
-                true => second,
-                false => first,
-            });
-        let (voters, single_capacity) = (wanted(&bench), BTreeSet::from(single_capacity));
-        let least = fault_tolerance(&bench, &single_capacity, &absent);
+        let one_per_site = [(FRA, FRA_2), (SHA, SHA_2), (IAD, IAD_2)];
+        let one_per_site = one_per_site.map(|(first, second)| match absent.contains(&first) {
+            true => second,
+            false => first,
+        });
+        let (voters, one_per_site) = (wanted(&bench), BTreeSet::from(one_per_site));
+        let least = fault_tolerance(&bench, &one_per_site, &absent);
         let found = fault_tolerance(&bench, &voters, &absent);
         assert!(found >= least, "{voters:?} without {absent:?}");
     }

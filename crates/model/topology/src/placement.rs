@@ -231,7 +231,7 @@ fn secondary_voter_at(
     let present = cell.secondary_voters.get(site).copied();
     let leaving = present.and_then(|id| topology.nodes.get(&id)?.decommissioning.as_ref());
     let named = leaving.and_then(|leaving| leaving.successor);
-    let is_refreshed_within = || {
+    let is_site_usable = || {
         let state = topology.sites.get(site).map(|known| known.state);
         let mut nodes = topology.member_nodes();
         state == Some(SiteState::Up)
@@ -242,7 +242,7 @@ fn secondary_voter_at(
     follow.find(fits).or_else(|| {
         let mut all = topology.member_nodes().map(|(id, _)| id);
         all.find(fits)
-            .filter(|_| present.is_some() || is_refreshed_within())
+            .filter(|_| present.is_some() || is_site_usable())
     })
 }
 

@@ -382,11 +382,8 @@ mod tests {
         let lost = [Damaged, Damaged, Damaged];
         let differ = [lost, [is(2), is(9), is(2)]];
         assert_eq!(merged(&of(&[1, 2]), &differ), MergeOutcome::Conflict);
-        let next_to_seal_early = [lost, [is(2), is(2), Absent], [Absent, is(3), Absent]];
-        assert_eq!(
-            merged(&of(&[1, 2]), &next_to_seal_early),
-            MergeOutcome::Conflict
-        );
+        let disjoint = [lost, [is(2), is(2), Absent], [Absent, is(3), Absent]];
+        assert_eq!(merged(&of(&[1, 2]), &disjoint), MergeOutcome::Conflict);
         let another = [[is(8), is(8), is(8)]];
         assert_eq!(merged(&of(&[1]), &another), MergeOutcome::Conflict);
     }

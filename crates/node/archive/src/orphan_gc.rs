@@ -48,11 +48,11 @@ impl CellArchive {
         let kept = self.retained_ranges();
         let record = self.archive_record();
         let checked = self.shared.verified.lock();
-        let is_in_state = |range: &ArchivedRange| {
+        let is_stored = |range: &ArchivedRange| {
             kept.contains(range) && checked.is_present(range) && !checked.is_lossy(range)
         };
         Some(StoredExtent {
-            after: stored_after(&record.ranges, record.upto.0, is_in_state),
+            after: stored_after(&record.ranges, record.upto.0, is_stored),
             expired_upto: ranges_start(&record.ranges, record.upto.0),
         })
     }
@@ -67,9 +67,9 @@ fn ranges_start(ranges: &[ArchivedRange], upto: u64) -> u64 {
 fn stored_after(
     ranges: &[ArchivedRange],
     upto: u64,
-    is_in_state: impl Fn(&ArchivedRange) -> bool,
+    is_stored: impl Fn(&ArchivedRange) -> bool,
 ) -> u64 {
-    let missing = ranges.iter().rposition(|range| !is_in_state(range));
+    let missing = ranges.iter().rposition(|range| !is_stored(range));
     let held = missing.map_or(ranges, |at| &ranges[at + 1..]);
     ranges_start(held, upto)
 }

@@ -65,15 +65,14 @@ fn labels(conversation: &Conversation) -> Vec<ReportLabel> {
         topics.map(|topic| ReportLabel::new(Dimension::Topic, truncate_name(topic), handle_ms)),
     );
     let attributes = conversation.attributes.iter();
-    let attributes =
-        attributes.map(|attributes| format!("{}={}", attributes.name, attributes.value));
+    let attributes = attributes.map(|attribute| format!("{}={}", attribute.name, attribute.value));
     // Count duplicate attributes only once.
     let attributes: BTreeSet<String> = attributes
-        .map(|attributes| truncate_name(&attributes).to_owned())
+        .map(|attribute| truncate_name(&attribute).to_owned())
         .collect();
     let attributes = attributes.into_iter();
     labels.extend(
-        attributes.map(|attributes| ReportLabel::new(Dimension::Attribute, attributes, handle_ms)),
+        attributes.map(|attribute| ReportLabel::new(Dimension::Attribute, attribute, handle_ms)),
     );
     let work = conversation.handle_time_by_agent().into_iter();
     let work = work.map(|(agent, ms)| ReportLabel::new(Dimension::Agent, agent.as_str(), ms));

@@ -95,8 +95,8 @@ pub(super) fn query(peer_query: &ArchiveReportRequest) -> ReportQuery {
 /// Otherwise, returns one row per name, summed over all days.
 fn rows(figures: BTreeMap<(u32, String), ReportTotals>, name: Option<&str>) -> Vec<ReportRow> {
     if let Some(name) = name {
-        let find_metric = figures.into_iter().rev().filter(|((_, of), _)| of == name);
-        return find_metric
+        let matching = figures.into_iter().rev().filter(|((_, of), _)| of == name);
+        return matching
             .map(|((day, name), figures)| row(name, u64::from(day) * DAY_MS, &figures))
             .collect();
     }
@@ -156,14 +156,14 @@ mod tests {
                 ((9, "help".to_owned()), of(4)),
             ])
         };
-        let to_response = |name| {
+        let totals_of = |name| {
             let rows = rows(figures(), name).into_iter();
-            let to_response = rows.map(|row| (row.name, row.day_wall_ms / DAY_MS, row.ended));
-            to_response.collect::<Vec<_>>()
+            let totals = rows.map(|row| (row.name, row.day_wall_ms / DAY_MS, row.ended));
+            totals.collect::<Vec<_>>()
         };
         let of_help = [("help".to_owned(), 9, 4), ("help".to_owned(), 7, 1)];
-        assert_eq!(to_response(Some("help")), of_help);
-        let fetch_from_all_nodes = [("help".to_owned(), 0, 5), ("sales".to_owned(), 0, 2)];
-        assert_eq!(to_response(None), fetch_from_all_nodes);
+        assert_eq!(totals_of(Some("help")), of_help);
+        let of_all = [("help".to_owned(), 0, 5), ("sales".to_owned(), 0, 2)];
+        assert_eq!(totals_of(None), of_all);
     }
 }

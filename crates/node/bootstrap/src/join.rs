@@ -121,7 +121,7 @@ pub async fn check_same_cluster(
     env: &Env,
     identity: &NodeIdentity,
 ) -> Result<(), NodeError> {
-    let pending_request = config.cluster.join.iter().map(|seed| {
+    let attempts = config.cluster.join.iter().map(|seed| {
         let request = JoinRequest {
             cluster_id: identity.cluster_id.clone(),
             ..JoinRequest::default()
@@ -129,7 +129,7 @@ pub async fn check_same_cluster(
         timeout(SEED_CHECK_TIMEOUT, send_join(&env.network, seed, request))
     });
     let mut mismatch = Ok(());
-    for answer in futures::future::join_all(pending_request).await {
+    for answer in futures::future::join_all(attempts).await {
         match answer {
             Ok(Err(status)) if reason(&status) == WRONG_CLUSTER => {
                 mismatch = Err(NodeError::ClusterMismatch {

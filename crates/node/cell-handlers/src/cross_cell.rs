@@ -135,11 +135,11 @@ impl LeaderHandler {
         query: ReconcileReservationsRequest,
     ) -> Result<ReconcileReservationsResponse, Refusal> {
         let agents = query.agents.into_iter().map(|held| {
-            let agent_query = RemoteAgentSession {
+            let agent_session = RemoteAgentSession {
                 agent: convert::agent_name(&held.agent)?,
                 session: Session(held.session),
             };
-            Ok((agent_query, held.requests))
+            Ok((agent_session, held.requests))
         });
         let in_common = SharedWork {
             remote_requests: agents.collect::<Result<_, Refusal>>()?,

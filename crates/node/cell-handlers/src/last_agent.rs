@@ -23,11 +23,11 @@ impl LeaderHandler {
         let from_ms = self.handle.env().clock.now_ms().saturating_sub(within_ms);
         let customer = (&open.account, &open.customer);
         let agent = self.handle.last_agent(customer, from_ms).await?;
-        let is_in_state = self.handle.view().with(|cell, _| {
+        let is_logged_in = self.handle.view().with(|cell, _| {
             let found = cell.state().agent(&agent);
             found.is_some_and(|agent| agent.session.is_some())
         });
-        (is_in_state || self.home_cell(&agent) != self.cell).then_some(agent)
+        (is_logged_in || self.home_cell(&agent) != self.cell).then_some(agent)
     }
 
     /// Returns the customer's conversations that ended in the last `within_ms` milliseconds, with

@@ -318,17 +318,17 @@ async fn deposed_leader_acknowledges_committed_messages_before_ending_stream() {
 #[tokio::test(start_paused = true)]
 async fn listing_by_unknown_queue_or_agent_is_not_found() {
     let node = TestCell::start().await;
-    let queue_request = ListConversationsRequest {
+    let unknown_queue = ListConversationsRequest {
         queue: "nowhere".into(),
         ..Default::default()
     };
-    let cell_for_agent = ListConversationsRequest {
+    let unknown_agent = ListConversationsRequest {
         agent: "nobody".into(),
         ..Default::default()
     };
     for (request, reason) in [
-        (queue_request, ErrorReason::QueueNotFound),
-        (cell_for_agent, ErrorReason::AgentNotFound),
+        (unknown_queue, ErrorReason::QueueNotFound),
+        (unknown_agent, ErrorReason::AgentNotFound),
     ] {
         let refused = node.call(request).await;
         assert_eq!(refused.expect_err("unknown").reason(), reason);

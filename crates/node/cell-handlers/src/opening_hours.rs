@@ -67,7 +67,7 @@ impl LeaderHandler {
                 return None;
             };
             let found = state.conversation(*conversation)?;
-            let wait_after_classification = found.is_waiting() && found.queue == *queue;
+            let is_waiting_there = found.is_waiting() && found.queue == *queue;
             let closed = Domain::QueueClosed {
                 queue: queue.clone(),
                 opens_wall_ms: opens_ms.unwrap_or(0),
@@ -79,8 +79,7 @@ impl LeaderHandler {
                     .closed
                     .to_string(),
             };
-            let refuses =
-                !waits && !wait_after_classification && !state.is_request_processed(command);
+            let refuses = !waits && !is_waiting_there && !state.is_request_processed(command);
             refuses.then(|| (closed, found.account.clone()))
         });
         closed.map_or(Ok(()), |(closed, account)| {

@@ -132,7 +132,7 @@ impl QueuePositions {
 
     /// Records whether the first estimate was accurate, for a conversation that has left the queue.
     pub(super) fn record_outcome(&self, found: &Conversation) {
-        let Some(WaitOutcome::At(at, all_served)) = wait_outcome(found) else {
+        let Some(WaitOutcome::At(at, was_served)) = wait_outcome(found) else {
             return;
         };
         let mut scans = self.scans();
@@ -140,7 +140,7 @@ impl QueuePositions {
             return;
         };
         if let Some(quote) = scan.given.remove(&found.id.index) {
-            let within_estimate = self.accuracy.count(quote, at, all_served);
+            let within_estimate = self.accuracy.count(quote, at, was_served);
             within_estimate
                 .into_iter()
                 .for_each(|within_estimate| scan.recent.record_outcome(within_estimate));
@@ -221,8 +221,8 @@ impl QueueScan {
             let found = state.conversation(id).filter(|found| found.queue == *queue);
             match found.and_then(|found| wait_outcome(found)) {
                 Some(WaitOutcome::NotYet) => true,
-                Some(WaitOutcome::At(at, all_served)) => {
-                    let within_estimate = accuracy.count(*quote, at, all_served);
+                Some(WaitOutcome::At(at, was_served)) => {
+                    let within_estimate = accuracy.count(*quote, at, was_served);
                     within_estimate
                         .into_iter()
                         .for_each(|within_estimate| self.recent.record_outcome(within_estimate));
@@ -304,13 +304,8 @@ impl GivenEstimate {
 impl EwtAccuracy {
     /// Counts a finished wait and returns whether its estimate was accurate, or `None` if that
     /// cannot be determined.
-    fn count(
-        &self,
-        quote: GivenEstimate,
-        wait_outcome: CellTime,
-        all_served: bool,
-    ) -> Option<bool> {
-        let within_estimate = met(wait_outcome <= quote.until, all_served)?;
+    fn count(&self, quote: GivenEstimate, ended_at: CellTime, was_served: bool) -> Option<bool> {
+        let within_estimate = met(ended_at <= quote.until, was_served)?;
         let counter = if within_estimate {
             &self.within_p80
         } else {

@@ -40,9 +40,9 @@ impl TestResponses {
     }
 }
 
-fn connect(open_conversation: OpenedStream) -> TestStream {
+fn connect(opened: OpenedStream) -> TestStream {
     let (up, ups) = mailbox::bounded("test.up", 1_024);
-    let mut downs = open_conversation.join(Box::pin(ups));
+    let mut downs = opened.join(Box::pin(ups));
     // Simulates the connection's read-ahead buffer.
     let (give, read) = mailbox::bounded("test.down", 64);
     let reading = async move {
@@ -73,7 +73,7 @@ pub(super) async fn open_conversation(
         ..OpenRequest::default()
     };
     match node.call(open).await {
-        Ok(open_conversation) => open_conversation,
+        Ok(opened) => opened,
         other => panic!("not opened: {other:?}"),
     }
 }
@@ -184,7 +184,7 @@ impl TestAgent {
             request: Some(Action::Hello(hello)),
         };
         let request = Some(forward_stream_request::Request::AgentSession(first));
-        let open_conversation = node
+        let opened = node
             .leader
             .open(ForwardStreamRequest {
                 group: CELL.0,
@@ -194,9 +194,7 @@ impl TestAgent {
             })
             .await;
         let mut test_agent = Self {
-            stream: open_conversation
-                .map(connect)
-                .expect("the agent stream opens"),
+            stream: opened.map(connect).expect("the agent stream opens"),
             session: 0,
         };
         let AgentResponse::Welcome(welcome) = test_agent.next().await else {

@@ -206,5 +206,5 @@ fn is_caught_up(node_status: &NodeStatusResponse, cell: &str, least: u64) -> boo
     let mut groups = node_status.groups.iter();
     let replica = groups.find(|group| group.group == cell);
     replica.is_some_and(|group| group.applied >= least)
-        && archive.is_some_and(|archive_record| archive_record.complete)
+        && archive.is_some_and(|status| status.complete)
 }

@@ -129,8 +129,8 @@ impl Reconciler {
         let Ok(Ok(listed)) = result else {
             return None;
         };
-        let queue_override = listed.queues.into_iter();
-        let paused = queue_override.filter_map(|view| {
+        let queues = listed.queues.into_iter();
+        let paused = queues.filter_map(|view| {
             let queue_override = view
                 .supervisor_override
                 .filter(|queue_override| queue_override.paused)?;

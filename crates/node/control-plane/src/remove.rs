@@ -50,13 +50,13 @@ impl ControlHandler {
 /// Looks up a node by name. Prefers a current member and falls back to the last removed node with
 /// that name, because a retry may arrive after the removal.
 pub(super) fn find_node(state: &ControlState, name: &str) -> Result<NodeId, Refusal> {
-    let find_metric = || {
+    let with_name = || {
         let nodes = state.nodes.iter();
         nodes.filter(|(_, node)| node.name.as_str() == name)
     };
-    let member = find_metric().find(|(_, node)| node.removed_wall_ms.is_none());
+    let member = with_name().find(|(_, node)| node.removed_wall_ms.is_none());
     let found = member
-        .or_else(|| find_metric().next_back())
+        .or_else(|| with_name().next_back())
         .map(|(id, _)| *id);
     found.ok_or_else(|| {
         let message =

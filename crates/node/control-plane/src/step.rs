@@ -165,8 +165,8 @@ fn cell(state: &ControlState, observed: &ControlObservation) -> Option<Reconcile
         .map(|(site, node)| (node, site))
         .collect();
     sites.sort_by_key(|(node, site)| (!voters.contains_key(site), *node));
-    let home_response = |site: &SiteId| state.cells.values().any(|cell| cell.home == *site);
-    let mut without = sites.into_iter().filter(|(_, site)| !home_response(site));
+    let has_cell = |site: &SiteId| state.cells.values().any(|cell| cell.home == *site);
+    let mut without = sites.into_iter().filter(|(_, site)| !has_cell(site));
     let (home, members) = without.find_map(|(_, home)| {
         let members = new_cell_members(state, &home)?;
         Some((home, members))

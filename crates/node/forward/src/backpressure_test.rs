@@ -236,20 +236,20 @@ async fn slow_leader_blocks_the_client_and_receives_everything_in_order() {
     let (stream, mut ends) = nodes.stream().await;
     let (mut other, mut others) = nodes.stream().await;
     // One full window, plus one message buffered by the client's connection.
-    let transfer_time = usize::try_from(WINDOW.messages).unwrap() + 1;
-    for number in 0..transfer_time {
+    let capacity = usize::try_from(WINDOW.messages).unwrap() + 1;
+    for number in 0..capacity {
         timeout(UNTIL_IDLE, stream.up.send(send(number)))
             .await
             .unwrap()
             .unwrap();
     }
-    let one_more = timeout(UNTIL_IDLE, stream.up.send(send(transfer_time))).await;
+    let one_more = timeout(UNTIL_IDLE, stream.up.send(send(capacity))).await;
     assert!(one_more.is_err(), "the client should be blocked");
     assert_eq!(ends.ups.len(), LEADER_QUEUE_CAPACITY);
     assert_flows_both_ways(&mut other, &mut others).await;
-    let total = 3 * transfer_time;
+    let total = 3 * capacity;
     let sending = async {
-        for number in transfer_time..total {
+        for number in capacity..total {
             stream.up.send(send(number)).await.unwrap();
         }
     };

@@ -200,9 +200,9 @@ impl Forwarder {
     /// Returns true if a majority of a cell's voters are local or on connected nodes, so that one
     /// of them could be the leader.
     pub fn reaches_majority(&self, id: CellId, cell: &CellRecord) -> bool {
-        let is_in_state = self.local_handler(id.0).is_some();
+        let has_local_handler = self.local_handler(id.0).is_some();
         let is_reachable = |node: &NodeId| match *node == self.local_node_id() {
-            true => is_in_state,
+            true => has_local_handler,
             false => self.is_connected(node.0),
         };
         cell.voters().filter(is_reachable).count() > cell.voters().count() / 2
@@ -381,8 +381,8 @@ impl Forwarder {
         if Instant::now() + RETRY_TIME_MIN >= retry.deadline {
             return false;
         }
-        let simultaneous_targets = news && !std::mem::replace(&mut retry.hint_followed, true);
-        if !simultaneous_targets {
+        let retry_at_once = news && !std::mem::replace(&mut retry.hint_followed, true);
+        if !retry_at_once {
             let pause = self.shared.env.random.jitter(RETRY_DELAY, RETRY_JITTER);
             self.shared.routes.changed(group, pause).await;
         }

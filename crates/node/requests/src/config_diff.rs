@@ -149,10 +149,10 @@ pub fn list_differences(
         bytes += size(entry);
         bytes <= limits::DIFFERENCES_BYTES_MAX
     };
-    let list_differences: Vec<api::RoutingConfigDifference> =
+    let listed: Vec<api::RoutingConfigDifference> =
         all.iter().take_while(fits).map(to_api).collect();
-    let left_out = u32::try_from(all.len() - list_differences.len()).unwrap_or(u32::MAX);
-    (list_differences, left_out)
+    let left_out = u32::try_from(all.len() - listed.len()).unwrap_or(u32::MAX);
+    (listed, left_out)
 }
 
 /// Converts validation errors into their API form.
@@ -354,21 +354,21 @@ mod tests {
                 ..config_with(&[])
             }
         };
-        let list_differences = |values: &[&str]| {
+        let listed = |values: &[&str]| {
             let values = values.iter().map(|value| (*value).to_owned());
             AttributeConfig::Listed(values.collect())
         };
         let before = with(&[
-            ("level", list_differences(&["gold", "silver"])),
+            ("level", listed(&["gold", "silver"])),
             ("orders", AttributeConfig::Any(AttributeType::Number)),
         ]);
         let entry = |attributes: &[(&str, AttributeConfig)]| -> Vec<String> {
             let entry = warnings(Some(&before), &with(attributes)).into_iter();
-            let what = |summary_line: String| summary_line.split(':').next().map(str::to_owned);
+            let what = |line: String| line.split(':').next().map(str::to_owned);
             entry.filter_map(what).collect()
         };
         assert_eq!(
-            entry(&[("level", list_differences(&["diamond", "gold"]))]),
+            entry(&[("level", listed(&["diamond", "gold"]))]),
             [
                 "attribute level no longer allows silver",
                 "attribute orders is no longer declared"

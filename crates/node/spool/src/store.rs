@@ -246,8 +246,8 @@ impl SpoolIndex {
     /// Checks the limits and returns the file number for a new message, or `None` if it is already
     /// stored.
     fn next_number_for(&self, message: &SpoolRecord) -> Result<Option<u64>, SpoolError> {
-        let cell_for_customer = self.customer_messages(customer_of(message));
-        let mut known = cell_for_customer.iter().map(|(_, known)| known);
+        let of_customer = self.customer_messages(customer_of(message));
+        let mut known = of_customer.iter().map(|(_, known)| known);
         match known.find(|known| dedup_key(known) == dedup_key(message)) {
             // Compare only the text, because a reloaded page may resend the message with a
             // different device ID.
@@ -255,7 +255,7 @@ impl SpoolIndex {
             Some(_) => return Err(SpoolError::IdReused),
             None => {}
         }
-        if cell_for_customer.len() >= PER_CUSTOMER_MAX {
+        if of_customer.len() >= PER_CUSTOMER_MAX {
             return Err(SpoolError::CustomerFull);
         }
         let bytes = self.bytes + message.encoded_len();
@@ -268,8 +268,8 @@ impl SpoolIndex {
     fn put(&mut self, number: u64, message: SpoolRecord) {
         self.last = self.last.max(number);
         self.bytes += message.encoded_len();
-        let (cell_for_customer, of_conversation) = index_keys(number, &message);
-        self.by_customer.insert(cell_for_customer);
+        let (of_customer, of_conversation) = index_keys(number, &message);
+        self.by_customer.insert(of_customer);
         self.by_conversation.insert(of_conversation);
         self.messages.insert(number, Arc::new(message));
     }
@@ -278,8 +278,8 @@ impl SpoolIndex {
         self.refused.remove(&number);
         if let Some(message) = self.messages.remove(&number) {
             self.bytes -= message.encoded_len();
-            let (cell_for_customer, of_conversation) = index_keys(number, &message);
-            self.by_customer.remove(&cell_for_customer);
+            let (of_customer, of_conversation) = index_keys(number, &message);
+            self.by_customer.remove(&of_customer);
             self.by_conversation.remove(&of_conversation);
         }
     }
@@ -312,11 +312,8 @@ fn conversation_of(record: &SpoolRecord) -> &str {
 /// Returns a message's keys in the customer index and the conversation index.
 fn index_keys(number: u64, record: &SpoolRecord) -> ((String, String, u64), (String, u64)) {
     let (account, customer) = customer_of(record);
-    let cell_for_customer = (account.to_owned(), customer.to_owned(), number);
-    (
-        cell_for_customer,
-        (conversation_of(record).to_owned(), number),
-    )
+    let of_customer = (account.to_owned(), customer.to_owned(), number);
+    (of_customer, (conversation_of(record).to_owned(), number))
 }
 
 /// Returns the text of a message.

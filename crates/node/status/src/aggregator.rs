@@ -73,7 +73,7 @@ impl ClusterAdmin for StatusAggregator {
             }
             reports.get(&id.0).map_or_else(
                 || control_plane::node_view(id, node),
-                |reports| reports.view(),
+                |report| report.view(),
             )
         };
         let mut nodes: Vec<NodeView> = control.member_nodes().map(view).collect();
@@ -196,7 +196,7 @@ impl StatusAggregator {
     pub(crate) async fn node_statuses(&self) -> Vec<NodeStatusResponse> {
         let own = self.node_status.local_status();
         let reports = self.query_peers().await;
-        let others = reports.into_values().map(|reports| reports.node_status);
+        let others = reports.into_values().map(|report| report.node_status);
         std::iter::once(own).chain(others).collect()
     }
 
@@ -221,7 +221,7 @@ impl StatusAggregator {
         join_all(requests)
             .await
             .into_iter()
-            .filter_map(|(peer, reports)| Some((peer, reports?)))
+            .filter_map(|(peer, report)| Some((peer, report?)))
             .collect()
     }
 
@@ -265,7 +265,7 @@ impl StatusAggregator {
             let reports = self.query_peers().await;
             let mut offsets: Vec<i64> = reports
                 .values()
-                .map(|reports| reports.clock_offset_ms)
+                .map(|report| report.clock_offset_ms)
                 .collect();
             offsets.sort_unstable();
             self.node_status.calendar.update_from_offsets(&offsets);
@@ -377,7 +377,7 @@ impl ClockSkewDetector {
 fn groups(own: &NodeStatusResponse, reports: &BTreeMap<u64, PeerReport>) -> Vec<GroupView> {
     let mut best: BTreeMap<String, (bool, GroupView)> = BTreeMap::new();
     let node_statuses =
-        std::iter::once(own).chain(reports.values().map(|reports| &reports.node_status));
+        std::iter::once(own).chain(reports.values().map(|report| &report.node_status));
     for node_status in node_statuses {
         let name = node_status
             .node
@@ -396,7 +396,7 @@ fn groups(own: &NodeStatusResponse, reports: &BTreeMap<u64, PeerReport>) -> Vec<
     }
     let mut groups: Vec<GroupView> = best.into_values().map(|(_, group)| group).collect();
     let node_statuses =
-        std::iter::once(own).chain(reports.values().map(|reports| &reports.node_status));
+        std::iter::once(own).chain(reports.values().map(|report| &report.node_status));
     for node_status in node_statuses {
         merge_halts(&mut groups, node_status);
     }

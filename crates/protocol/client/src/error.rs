@@ -208,7 +208,7 @@ impl CallError {
     /// Returns true if any other endpoint would return the same error. A leader's rate and capacity
     /// limits apply through every edge, whereas an edge's own capacity limit does not.
     pub(crate) fn is_endpoint_independent(&self) -> bool {
-        let from_leader = matches!(
+        let is_leader_refusal = matches!(
             self.reason,
             ErrorReason::RateLimited
                 | ErrorReason::ResourceExhausted
@@ -216,7 +216,7 @@ impl CallError {
                 | ErrorReason::MigrationInProgress
                 | ErrorReason::StateMachineFault
         );
-        from_leader && !self.is_node_at_capacity()
+        is_leader_refusal && !self.is_node_at_capacity()
     }
 
     /// Returns true if a stream ended for a reason other than its endpoint, such as a leader

@@ -101,6 +101,6 @@ impl HealthProbe {
 /// endpoint is alive.
 pub(crate) async fn send_health_check(channel: Channel) {
     let mut health = HealthClient::new(channel);
-    let sent_probe = health.check(HealthCheckRequest::default());
-    timeout(PROBE_REQUEST_TIMEOUT, sent_probe).await.ok();
+    let check = health.check(HealthCheckRequest::default());
+    timeout(PROBE_REQUEST_TIMEOUT, check).await.ok();
 }

@@ -183,15 +183,15 @@ mod tests {
     #[test]
     fn budget_allows_ten_percent_with_burst_of_ten() {
         let budget = HedgeBudget::default();
-        let simultaneous_targets = || (0..1_000).filter(|_| budget.try_acquire()).count();
-        assert_eq!(simultaneous_targets(), 10);
+        let drain_budget = || (0..1_000).filter(|_| budget.try_acquire()).count();
+        assert_eq!(drain_budget(), 10);
         let each = (0..1_000).map(|_| {
             budget.record_call();
             budget.try_acquire()
         });
         assert_eq!(each.filter(|allowed| *allowed).count(), 100);
         (0..1_000).for_each(|_| budget.record_call());
-        assert_eq!(simultaneous_targets(), 10, "the burst size is capped");
+        assert_eq!(drain_budget(), 10, "the burst size is capped");
     }
 
     #[tokio::test(start_paused = true)]

@@ -158,11 +158,11 @@ impl<'s> SelectionContext<'s> {
         }
         let queue = &work.kind.queue;
         let cached_samples = self.cached_samples.get(&work.kind).into_iter().flatten();
-        let samples = cached_samples.map(|cached_samples| {
-            let pending = self.pending.get(&cached_samples.cell).copied().unwrap_or(0);
+        let samples = cached_samples.map(|sample| {
+            let pending = self.pending.get(&sample.cell).copied().unwrap_or(0);
             // Requests with a lower priority give way, so they are not counted.
             let queued_ahead = || {
-                let until = |priority| (cached_samples.cell, queue, priority);
+                let until = |priority| (sample.cell, queue, priority);
                 let classes = until(Priority::Emergency)..=until(work.priority);
                 let queued_ahead = self
                     .queued_remotely
@@ -171,12 +171,12 @@ impl<'s> SelectionContext<'s> {
                 queued_ahead.sum::<usize>() as u32
             };
             CellLoadSample {
-                idle: cached_samples.idle.saturating_sub(pending),
-                queue: cached_samples.queue.map(|line| RemoteQueueState {
+                idle: sample.idle.saturating_sub(pending),
+                queue: sample.queue.map(|line| RemoteQueueState {
                     own_queued: queued_ahead(),
                     ..line
                 }),
-                ..*cached_samples
+                ..*sample
             }
         });
         samples.collect()

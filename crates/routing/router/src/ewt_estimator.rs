@@ -71,8 +71,8 @@ impl EwtEstimator {
 
 /// Returns whether a prediction was met once the customer's wait has ended. Returns `None` if the
 /// customer abandoned before the predicted time, because the outcome is then unknown.
-pub fn met(in_time: bool, all_served: bool) -> Option<bool> {
-    (!in_time || all_served).then_some(in_time)
+pub fn met(in_time: bool, was_served: bool) -> Option<bool> {
+    (!in_time || was_served).then_some(in_time)
 }
 
 fn wait_totals(state: &State, queue: &QueueId) -> WaitTotals {
@@ -92,8 +92,8 @@ fn slots(state: &State, queue: &QueueId) -> Option<u64> {
     let gauges = state.gauges(queue);
     let slots = gauges.map(|(_, site)| site.offered + site.active + site.wrap_up);
     let slots = slots.sum();
-    let all_served = slots > 0 || state.has_ready_agent(queue);
-    (all_served && !state.is_paused(queue)).then_some(slots)
+    let is_staffed = slots > 0 || state.has_ready_agent(queue);
+    (is_staffed && !state.is_paused(queue)).then_some(slots)
 }
 
 #[cfg(test)]

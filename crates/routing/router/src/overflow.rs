@@ -159,14 +159,11 @@ impl OverflowController {
         reports: &BTreeMap<CellId, LoadReport>,
     ) {
         let now_ms = inputs.now_ms;
-        let is_refreshed_within = |cell: &CellId| {
+        let has_fresh_report = |cell: &CellId| {
             let report = reports.get(cell);
             report.is_some_and(|report| report.is_fresh(now_ms))
         };
-        let silent = inputs
-            .cells
-            .iter()
-            .filter(|cell| !is_refreshed_within(cell));
+        let silent = inputs.cells.iter().filter(|cell| !has_fresh_report(cell));
         let before = std::mem::take(&mut self.unresponsive_since_ms);
         let since_ms = |cell: &CellId| before.get(cell).copied().unwrap_or(now_ms);
         self.unresponsive_since_ms = silent.map(|cell| (*cell, since_ms(cell))).collect();

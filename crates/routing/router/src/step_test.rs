@@ -424,11 +424,8 @@ fn named_agent_request_to_unresponsive_cell_is_retried_without_log_entries() {
                         asked.criteria.selector,
                         AgentSelector::Named("li-wei".parse().unwrap())
                     );
-                    let wait_after_classification = asked.criteria.queue_priority.is_some();
-                    assert!(
-                        wait_after_classification,
-                        "queued in the agent's personal queue"
-                    );
+                    let is_queued = asked.criteria.queue_priority.is_some();
+                    assert!(is_queued, "queued in the agent's personal queue");
                     attempts += 1;
                 }
                 logged => panic!("{logged:?}"),

@@ -345,9 +345,9 @@ struct QueueTotals {
 
 impl QueueTotals {
     fn add(&mut self, at_ms: u64, outcome: &CustomerOutcome, (within, short): (bool, bool)) {
-        let excess_ms = at_ms + outcome.waited_ms;
-        let admitted_ms = outcome.agent.map(|_| excess_ms);
-        self.wait_ends.push((excess_ms, admitted_ms));
+        let ended_ms = at_ms + outcome.waited_ms;
+        let accepted_ms = outcome.agent.map(|_| ended_ms);
+        self.wait_ends.push((ended_ms, accepted_ms));
         self.waited_ms += outcome.waited_ms;
         let totals = &mut self.totals;
         if outcome.agent.is_some() {
@@ -442,9 +442,9 @@ fn p80_ms(mut waits: Vec<u64>) -> u64 {
 fn count_overtaken(wait_ends: &[(u64, Option<u64>)]) -> u64 {
     let mut earliest_ms = u64::MAX;
     let mut count = 0;
-    for (excess_ms, admitted_ms) in wait_ends.iter().rev() {
-        count += u64::from(earliest_ms < *excess_ms);
-        earliest_ms = earliest_ms.min(admitted_ms.unwrap_or(u64::MAX));
+    for (ended_ms, accepted_ms) in wait_ends.iter().rev() {
+        count += u64::from(earliest_ms < *ended_ms);
+        earliest_ms = earliest_ms.min(accepted_ms.unwrap_or(u64::MAX));
     }
     count
 }

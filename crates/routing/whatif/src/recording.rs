@@ -328,10 +328,10 @@ fn intake_matcher(config: &RoutingConfig) -> impl Fn(&ContactRecord) -> Vec<u32>
     );
     move |record| {
         let first = record.first_message.as_ref();
-        let matching_rules = |reader: &intake_rules::IntakeMatcher| {
+        let match_rows = |reader: &intake_rules::IntakeMatcher| {
             reader.matching_rows(first, &record.earlier, intents.as_ref())
         };
-        reader.as_ref().map(matching_rules).unwrap_or_default()
+        reader.as_ref().map(match_rows).unwrap_or_default()
     }
 }
 

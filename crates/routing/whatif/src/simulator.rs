@@ -319,8 +319,8 @@ impl Simulator<'_> {
             .as_ref()?;
         let agent = &self.workload.agents[*self.agent_indexes.get(&before.agent)?];
         let record = state.agent(&agent.name);
-        let is_in_state = record.is_some_and(|record| record.session.is_some());
-        let may_be_there = is_in_state || agent.cell != cell;
+        let is_logged_in = record.is_some_and(|record| record.session.is_some());
+        let may_be_there = is_logged_in || agent.cell != cell;
         (may_be_there && before.ago_ms <= sticky.within_ms).then(|| agent.name.clone())
     }
 

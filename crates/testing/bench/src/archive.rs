@@ -177,13 +177,13 @@ async fn run_conversations(
     let mut ending = futures::stream::iter(conversing).buffered(CONCURRENCY);
     let (mut sampled, mut memory) = (Vec::new(), Vec::new());
     let keep_every = (count / LOOKUPS as u64).max(1);
-    let poll_interval = (count / MEMORY_SAMPLES).max(1);
+    let sample_every = (count / MEMORY_SAMPLES).max(1);
     while let Some((number, id)) = ending.try_next().await? {
         if number % keep_every == 0 {
             sampled.push((number, id));
         }
         let ended = number + 1;
-        if ended % poll_interval == 0 {
+        if ended % sample_every == 0 {
             let sample = memory_sample(cluster, ended).await?;
             eprintln!("{}", sample.summary());
             memory.push(sample);

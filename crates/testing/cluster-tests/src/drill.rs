@@ -31,8 +31,8 @@ async fn start_cluster_in_drill(env: &Env) -> (DevCluster, Stubs) {
         requested_by: "mia".to_owned(),
     };
     operator.cluster.start_drill(withdraw).await.unwrap();
-    let is_agent_absent = |status: &GetStatusResponse| site_state(status, "fra") == SiteState::Down;
-    status_until(env, near, is_agent_absent).await;
+    let is_site_down = |status: &GetStatusResponse| site_state(status, "fra") == SiteState::Down;
+    status_until(env, near, is_site_down).await;
     (dev, operator)
 }
 

@@ -427,8 +427,8 @@ async fn isolated_site_refuses_closed_queue_instead_of_spooling() {
 /// Returns the last refusal reason of each message in a node's spool.
 pub(super) async fn spool_refusal_reasons(node: &mut Stubs) -> Vec<String> {
     let request = ListSpooledMessagesRequest::default();
-    let send_expecting_spool = node.cluster.list_spooled_messages(request).await.unwrap();
-    let messages = send_expecting_spool.into_inner().messages.into_iter();
+    let listed = node.cluster.list_spooled_messages(request).await.unwrap();
+    let messages = listed.into_inner().messages.into_iter();
     messages.map(|message| message.last_refusal).collect()
 }
 

@@ -114,9 +114,9 @@ pub(super) async fn open_in_other_cell(client: &Client, before: &OpenResponse) -
 
 /// Returns true if the node's replica of `cell` shows the agent Rosa as signed in.
 fn has_session(node: &Node, cell: CellId) -> bool {
-    let sign_in_rosa: AgentId = "rosa".parse().unwrap();
+    let rosa: AgentId = "rosa".parse().unwrap();
     let session = node.inspector().with_cell(cell, |cell, _| {
-        let record = cell.state().agent(&sign_in_rosa);
+        let record = cell.state().agent(&rosa);
         record.and_then(|record| record.session)
     });
     session.flatten().is_some()

@@ -57,12 +57,12 @@ async fn message_to_resumed_queue_does_not_overtake_spooled_message() {
     let mut here = isolate_first_site(&env, &dev).await;
     assert_spooled(&mut here, 0).await;
     let others = restart_nodes(&env, [1, 2]).await;
-    let is_read_only = async {
+    let until_paused = async {
         while spool_refusal_reasons(&mut here).await != ["QUEUE_PAUSED"] {
             sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(WAIT, is_read_only)
+    timeout(WAIT, until_paused)
         .await
         .expect("the site tries to deliver the message");
 

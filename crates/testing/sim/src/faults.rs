@@ -86,12 +86,12 @@ impl FaultInjector {
         let fault = &resolve_targets(cluster, fault);
         let node = fault.node;
         let busy = self.active.iter().any(|(_, active)| {
-            let fetch_from_all_nodes = matches!(
+            let is_cluster_wide = matches!(
                 fault.kind,
                 FaultKind::Blackout | FaultKind::ArchivesFull | FaultKind::Drain
             );
             let alike = active.kind == fault.kind || (stalls(active.kind) && stalls(fault.kind));
-            alike && (active.node == node || fetch_from_all_nodes)
+            alike && (active.node == node || is_cluster_wide)
         });
         let has_successor =
             fault.kind != FaultKind::PartialAppend || cluster.successor(node) == Some(fault.peer);

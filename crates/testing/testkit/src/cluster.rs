@@ -414,9 +414,9 @@ impl LocalCluster {
                     break;
                 }
                 if Instant::now() >= deadline {
-                    let log_output = status.map(|it| it.problems.join("; "));
+                    let problems = status.map(|it| it.problems.join("; "));
                     let name = &self.nodes[at].name;
-                    bail!("{name} is not healthy: {log_output:?}\n{}", self.logs());
+                    bail!("{name} is not healthy: {problems:?}\n{}", self.logs());
                 }
             }
         }

@@ -102,8 +102,8 @@ fn apply_home_availability(own: &ExplainAgentResponse, mut work: WaitingWork) ->
     if work.ineligible_reason() != IneligibleReason::Unreachable {
         return work;
     }
-    let home_response = own.channels.iter().find(|one| one.channel == work.channel);
-    let busy = home_response
+    let channel_usage = own.channels.iter().find(|one| one.channel == work.channel);
+    let busy = channel_usage
         .filter(|verdict| verdict.ineligible_reason() != IneligibleReason::Unspecified);
     let (why, ends_in_ms) = busy.map_or((IneligibleReason::LocalAgentsFirst, 0), |verdict| {
         (verdict.ineligible_reason(), verdict.ends_in_ms)

@@ -178,9 +178,9 @@ async fn request_without_origin_gets_no_cors_headers() {
         (status, headers["grpc-status"].as_bytes()),
         (StatusCode::OK, &b"3"[..])
     );
-    let with_cors = |name: &str| name.starts_with("access-control") || name == "vary";
+    let is_cors_header = |name: &str| name.starts_with("access-control") || name == "vary";
     assert!(
-        !headers.keys().any(|name| with_cors(name.as_str())),
+        !headers.keys().any(|name| is_cors_header(name.as_str())),
         "{headers:?}"
     );
 }

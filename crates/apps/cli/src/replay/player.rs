@@ -305,7 +305,7 @@ impl DialoguePlayer {
         tokio::select! {
             biased;
             agent_events = self.agent_events.recv() => match agent_events {
-                Some(agent_events) => self.on_agent_event(agent_events),
+                Some(event) => self.on_agent_event(event),
                 None => anyhow::bail!("the agent sessions have ended"),
             },
             event = self.conversation.next() => self.on_customer_event(event)?,
@@ -313,12 +313,12 @@ impl DialoguePlayer {
         Ok(())
     }
 
-    fn on_agent_event(&mut self, agent_events: ReplayAgentEvent) {
+    fn on_agent_event(&mut self, event: ReplayAgentEvent) {
         let ReplayAgentEvent {
             agent_index,
             at,
             kind,
-        } = agent_events;
+        } = event;
         let is_assignee = |play: &Self| {
             play.assignee
                 .is_some_and(|assignee| assignee.agent_index == agent_index)

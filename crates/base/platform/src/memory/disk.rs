@@ -249,7 +249,7 @@ impl State {
             return false;
         };
         let mut names = self.names.iter().filter(|(_, named)| **named == file);
-        names.any(|(path, _)| path.iter().any(|run_operation| run_operation == folder))
+        names.any(|(path, _)| path.iter().any(|part| part == folder))
     }
 
     fn read(&mut self, file: usize, offset: u64, len: usize) -> io::Result<Bytes> {

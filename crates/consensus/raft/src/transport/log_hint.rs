@@ -76,8 +76,8 @@ impl LogHints {
     }
 
     fn record(&self, node: u64, leader: LeaderId, last: Option<LogId>) {
-        let local_id = |last: &LogId| Some(to_log_id(self.log.as_ref()?.entry_id(last.index)?));
-        if let Some(last) = last.filter(|last| local_id(last).as_ref() == Some(last)) {
+        let local_log_id = |last: &LogId| Some(to_log_id(self.log.as_ref()?.entry_id(last.index)?));
+        if let Some(last) = last.filter(|last| local_log_id(last).as_ref() == Some(last)) {
             let mut hint = self.hint.lock();
             let is_newer = |hint: &LogHint| hint.leader != leader || hint.last.index < last.index;
             if hint.get(&node).is_none_or(is_newer) {

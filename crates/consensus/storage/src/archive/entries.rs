@@ -267,7 +267,7 @@ fn encode_entries(stored: &HashedRecord, location: RecordLocation) -> Vec<(Index
         (table, slot)
     };
     let closed = record.closed_wall_ms;
-    let mut encode_entries = vec![
+    let mut entries = vec![
         slot(IndexTable::Id, None, record.conversation),
         slot(IndexTable::SealOrder, None, record.sealed),
         slot(IndexTable::Time, None, closed),
@@ -278,13 +278,13 @@ fn encode_entries(stored: &HashedRecord, location: RecordLocation) -> Vec<(Index
         ),
     ];
     for agent in &record.agents {
-        encode_entries.push(slot(
+        entries.push(slot(
             IndexTable::Agent,
             Some(name_hash(agent.as_bytes())),
             closed,
         ));
     }
-    encode_entries
+    entries
 }
 
 #[cfg(test)]

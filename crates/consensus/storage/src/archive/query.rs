@@ -93,9 +93,9 @@ impl Archive {
     ) -> Result<SearchResults, ArchiveError> {
         let hash = Some(name_hash(agent.as_bytes()));
         let query = newest_first_query(IndexTable::Agent, hash, scope, page);
-        let cell_for_agent =
+        let involves_agent =
             |record: &ArchiveRecord| record.agents.iter().any(|name| name == agent);
-        self.search_page(query, cell_for_agent).await
+        self.search_page(query, involves_agent).await
     }
 
     /// Returns a page of the records of `cell` for a peer to copy, ordered by the log index at
@@ -271,11 +271,11 @@ impl Archive {
             };
             let synthetic = labels.synthetic.iter().filter(|_| include_synthetic);
             let labels = labels.real.iter().chain(synthetic);
-            for ((_, name), report_totals) in labels.filter(|((of, _), _)| *of == by) {
+            for ((_, name), label_totals) in labels.filter(|((of, _), _)| *of == by) {
                 totals
                     .entry((day, name.clone()))
                     .or_default()
-                    .merge(report_totals);
+                    .merge(label_totals);
             }
         }
         Ok(totals)

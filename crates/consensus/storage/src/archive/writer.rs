@@ -546,9 +546,8 @@ fn validate(records: &[ArchiveRecord]) -> Result<(), ArchiveError> {
         if record.blob.len() > BLOB_BYTES_MAX {
             return refused(record, "the content exceeds the size limit for one record");
         }
-        let next_to_seal_early =
-            record.agents.len() > AGENTS_MAX || record.labels.len() > LABELS_MAX;
-        if record.customer.len() > CUSTOMER_BYTES_MAX || next_to_seal_early {
+        let has_too_many = record.agents.len() > AGENTS_MAX || record.labels.len() > LABELS_MAX;
+        if record.customer.len() > CUSTOMER_BYTES_MAX || has_too_many {
             return refused(
                 record,
                 "the customer key is too long, or there are too many agents or labels",

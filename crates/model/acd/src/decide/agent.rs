@@ -449,9 +449,9 @@ fn validate_assignment(
         });
     };
     // Moving agents into or out of the outsourcer pool would bypass contract limits.
-    let is_in_test_trace = |pool: Pool| pool != Pool::Outsourcer;
+    let is_in_house = |pool: Pool| pool != Pool::Outsourcer;
     let pool = group.pool.unwrap_or(planned.pool);
-    if is_in_test_trace(pool) != is_in_test_trace(planned.pool) {
+    if is_in_house(pool) != is_in_house(planned.pool) {
         return Err(Refusal::NotAllowed {
             actor: "supervisor",
             action: "move an agent between outsourced and in-house pools",

@@ -206,13 +206,10 @@ fn conversations_of(batch: &EventBatch<'_>, name: &AgentId) -> Vec<ConversationI
 pub(super) fn rescind_offers(batch: &mut EventBatch<'_>, names: &[&AgentId]) {
     let state = batch.state;
     let named = names.iter();
-    let fetch_from_all_nodes: BTreeSet<ConversationId> = named
+    let ids: BTreeSet<ConversationId> = named
         .flat_map(|name| conversations_of(batch, name))
         .collect();
-    for conversation in fetch_from_all_nodes
-        .into_iter()
-        .filter_map(|id| find(state, id).ok())
-    {
+    for conversation in ids.into_iter().filter_map(|id| find(state, id).ok()) {
         if let Phase::Offered(offered) = &conversation.phase {
             offer::rescind(batch, conversation, offered, names);
         }

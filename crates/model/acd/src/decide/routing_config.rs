@@ -100,11 +100,11 @@ fn rescind_invalid_offers(batch: &mut EventBatch<'_>, config: &RoutingConfig) {
         let Phase::Offered(offered) = &conversation.phase else {
             continue;
         };
-        let is_in_test_trace = state.remote_agent(conversation.id.index).is_none();
+        let is_local = state.remote_agent(conversation.id.index).is_none();
         let recipients = offered.to.iter().map(|offer| &offer.agent);
         let ended = recipients.filter(|name| {
             let profile = effective_profile(state, config, name);
-            let is_removed = is_in_test_trace && !config.agents.contains_key(*name);
+            let is_removed = is_local && !config.agents.contains_key(*name);
             is_removed
                 || profile.is_some_and(|found| !may_serve((state, config), conversation, found))
         });

@@ -148,8 +148,8 @@ pub(super) fn transfer_to_queue(
         version: 0,
         retry_after_ms: RETRY_MS,
     })?;
-    let wait_after_classification = conversation.is_waiting() && conversation.queue == *queue;
-    let rules = if wait_after_classification {
+    let is_waiting_there = conversation.is_waiting() && conversation.queue == *queue;
+    let rules = if is_waiting_there {
         config
             .queues
             .get(queue)

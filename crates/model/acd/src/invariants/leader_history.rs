@@ -26,7 +26,7 @@ impl LeaderHistory {
         let extensions = leader
             .extensions
             .iter()
-            .map(|extensions| (extensions.at, extensions.ms));
+            .map(|extension| (extension.at, extension.ms));
         Self {
             started_at: (leader.starts > 0).then_some(leader.started_at),
             full_since: leader.full_since,

@@ -79,7 +79,7 @@ fn max_entries_needed(state: &State) -> u64 {
         true => live.max(1),
         false => 0,
     };
-    let queue_override = state.queues.values().filter(|queue| {
+    let suspending = state.queues.values().filter(|queue| {
         let paused = queue
             .supervisor_override
             .as_ref()
@@ -87,9 +87,9 @@ fn max_entries_needed(state: &State) -> u64 {
         // While a queue is partly suspended, the boundary is neither `None` nor the first position.
         paused != queue.parked_from.is_some() || queue.parked_from != queue.target_parked_from()
     });
-    let suspension_batches = queue_override.map(|queue| {
-        let queue_request = of_queues.get(&queue.name).copied().unwrap_or(0);
-        queue_request.max(1).div_ceil(RECLASS_MAX)
+    let suspension_batches = suspending.map(|queue| {
+        let in_queue = of_queues.get(&queue.name).copied().unwrap_or(0);
+        in_queue.max(1).div_ceil(RECLASS_MAX)
     });
     let moves = [
         behind.div_ceil(RECLASS_MAX),

@@ -74,13 +74,13 @@ fn check_offer(known: &ShadowState, state: &State, made: &OfferMade) -> CheckRes
             let found = state.conversation(id);
             let rules = found.and_then(|found| reference::rules(state, found.pinned, found));
             let most = rules.map_or(1, |rules| usize::from(rules.simultaneous_offers));
-            let simultaneous_targets = seen.offered.is_some_and(|(at, _)| at == known.now);
+            let is_simultaneous = seen.offered.is_some_and(|(at, _)| at == known.now);
             let mut open = seen.offers.iter();
             match open.next() {
                 None => return Ok(()),
                 Some((other, ..)) => {
                     let again = seen.offers.iter().any(|(_, agent, _)| *agent == made.agent);
-                    if simultaneous_targets && !again && seen.offers.len() < most {
+                    if is_simultaneous && !again && seen.offers.len() < most {
                         return Ok(());
                     }
                     format!("conversation {id} got offer {offer} while offer {other} was open")

@@ -26,8 +26,8 @@ pub fn work(state: &State) -> BTreeMap<AgentId, AgentWorkload> {
     let mut all = BTreeMap::<AgentId, AgentWorkload>::new();
     for conversation in state.conversations() {
         let mut take = |agent: &AgentId, units: u32| {
-            let cell_for_agent = all.entry(agent.clone()).or_default();
-            cell_for_agent.push((conversation.channel.clone(), units));
+            let agent_work = all.entry(agent.clone()).or_default();
+            agent_work.push((conversation.channel.clone(), units));
         };
         match &conversation.phase {
             Phase::Offered(offered) => {
@@ -47,8 +47,8 @@ pub fn work(state: &State) -> BTreeMap<AgentId, AgentWorkload> {
     }
     let slots = state.cross_cell.reservations.values();
     for slot in slots.flat_map(|of_cell| of_cell.live.values()) {
-        let cell_for_agent = all.entry(slot.agent.clone()).or_default();
-        cell_for_agent.push((slot.channel.clone(), slot.units));
+        let agent_work = all.entry(slot.agent.clone()).or_default();
+        agent_work.push((slot.channel.clone(), slot.units));
     }
     all
 }
@@ -185,7 +185,7 @@ fn has_capacity(state: &State, agent: &Agent, work: &AgentWorkload, channel: &Ch
     } else {
         !work.iter().any(|(name, _)| exclusive(name))
     };
-    let count_for_channel = work.iter().filter(|(name, _)| name == channel).count() as u64;
+    let in_channel = work.iter().filter(|(name, _)| name == channel).count() as u64;
     let limits = [
         channel_config.count_max,
         agent.profile.count_max.get(channel).copied(),
@@ -193,7 +193,7 @@ fn has_capacity(state: &State, agent: &Agent, work: &AgentWorkload, channel: &Ch
     let within = limits
         .into_iter()
         .flatten()
-        .all(|limit| count_for_channel < u64::from(limit));
+        .all(|limit| in_channel < u64::from(limit));
     let fits = units(work) + u64::from(channel_config.cost) <= u64::from(agent.profile.capacity);
     fits && within && alone
 }

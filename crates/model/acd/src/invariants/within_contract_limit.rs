@@ -62,9 +62,8 @@ impl Invariant for WithinContractLimit {
             } if !matches!(phase, Phase::WrapUp(_)) => {
                 let found = at.state.conversation(*conversation);
                 // Remote agents are subject to their own cell's routing configuration.
-                let is_in_test_trace =
-                    found.is_some_and(|found| at.state.remote_agent_of(found).is_none());
-                let taken = phase.capacity_users().filter(|_| is_in_test_trace);
+                let is_local = found.is_some_and(|found| at.state.remote_agent_of(found).is_none());
+                let taken = phase.capacity_users().filter(|_| is_local);
                 taken.for_each(|(agent, _)| self.record_count(known, at.state, agent));
             }
             _ => {}

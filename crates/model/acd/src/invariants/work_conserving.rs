@@ -115,9 +115,9 @@ fn check_pair_cached<'s>(
     cache: &mut EligibilityCache<'s>,
 ) -> CheckResult {
     let wanted = || OfferableWork::new(state, found);
-    let has_pending_request =
+    let is_offerable =
         || wanted().is_some_and(|wanted| could_be_offered(state, &wanted, (agent, held)));
-    if !cache.compute(found, has_pending_request) {
+    if !cache.compute(found, is_offerable) {
         return Ok(());
     }
     match wanted() {

@@ -165,8 +165,8 @@ proptest! {
         let prefix: Items = all[..cut].iter().cloned().collect();
         let mut extended = prefix.clone();
         all[cut..].iter().for_each(|item| extended.push(item));
-        let simultaneous_targets: Items = all.iter().cloned().collect();
-        prop_assert!(extended == simultaneous_targets);
+        let collected: Items = all.iter().cloned().collect();
+        prop_assert!(extended == collected);
         prop_assert!(extended.starts_with(&prefix));
         prop_assert!(!prefix.starts_with(&extended));
         let mut other = all.clone();

@@ -135,10 +135,7 @@ fn modified_intake_rule_reports_changed_keys() {
 #[test]
 fn everything_is_added_without_previous_config() {
     let all = differences(None, &sample());
-    assert!(
-        all.iter()
-            .all(|diff_lines| diff_lines.kind == DifferenceKind::Added)
-    );
+    assert!(all.iter().all(|entry| entry.kind == DifferenceKind::Added));
     let sections: usize = sample().queues.len() + sample().agents.len();
     assert!(all.len() > sections, "{}", all.len());
 }

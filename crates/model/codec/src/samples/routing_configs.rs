@@ -218,7 +218,7 @@ fn queues() -> impl Strategy<Value = QueueConfig> {
         Pick::Weighted,
     ]);
     let weights = [(); 3].map(|()| milliseconds());
-    let with_lost_policy = select(vec![
+    let lost_policy = select(vec![
         OnAgentLost::Hold,
         OnAgentLost::Requeue,
         OnAgentLost::Notify,
@@ -226,7 +226,7 @@ fn queues() -> impl Strategy<Value = QueueConfig> {
     let behavior = (
         priorities(),
         strategy,
-        with_lost_policy,
+        lost_policy,
         wrap_ups(),
         any::<u32>(),
         any::<bool>(),

@@ -60,8 +60,8 @@ pub(crate) fn conversation_summaries(
     let mut waiting: BTreeMap<&QueueId, BTreeSet<ConversationId>> = BTreeMap::new();
     for conversation in found.clone() {
         if matches!(conversation.phase, Phase::Queued(_)) {
-            let queue_request = waiting.entry(&conversation.queue).or_default();
-            queue_request.insert(conversation.id);
+            let of_queue = waiting.entry(&conversation.queue).or_default();
+            of_queue.insert(conversation.id);
         }
     }
     let mut positions = BTreeMap::new();

@@ -170,24 +170,24 @@ fn queue(refused: &Domain) -> Refusal {
             by,
             reason: why,
         } => {
-            let build = match why.as_str() {
+            let message = match why.as_str() {
                 "" => refused.to_string(),
                 why => format!("{refused}: {why}"),
             };
-            refusal(R::QueuePaused, build)
+            refusal(R::QueuePaused, message)
                 .with("queue", queue)
                 .with("by", by)
                 .with("why", why)
         }
         Domain::QueueNotPaused { queue, by_config } => {
-            let build = match by_config {
+            let message = match by_config {
                 true => format!(
                     "{refused}; it is paused in the routing configuration, so change it there and \
                  run `antiphon routing apply`"
                 ),
                 false => refused.to_string(),
             };
-            refusal(R::QueueNotPaused, build)
+            refusal(R::QueueNotPaused, message)
                 .with("queue", queue)
                 .with("byRoutingConfig", by_config)
         }

@@ -219,9 +219,8 @@ fn skipping_exhausted_categories_matches_exhaustive_search() {
         let reports: BTreeMap<CellId, LoadReport> = load_report.collect();
         let found = queued_requests(&mut selection_context(&waiting, &reports), &[]);
         let found: Vec<_> = found.iter().map(request_ids).collect();
-        let reference_staffing =
-            queued_requests_exhaustive(&mut selection_context(&waiting, &reports));
-        assert_eq!(found, reference_staffing, "round {round}");
+        let expected = queued_requests_exhaustive(&mut selection_context(&waiting, &reports));
+        assert_eq!(found, expected, "round {round}");
     }
 }
 

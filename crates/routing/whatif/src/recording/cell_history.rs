@@ -489,10 +489,10 @@ impl CellHistory {
             true => open.last_agent.as_ref()?,
             false => &known?.0,
         };
-        let excess_ms = known.filter(|(of, _)| of == agent).map(|(_, at_ms)| *at_ms);
+        let last_at_ms = known.filter(|(of, _)| of == agent).map(|(_, at_ms)| *at_ms);
         Some(PreviousAgent {
             agent: agent.clone(),
-            ago_ms: excess_ms.map_or(0, |at_ms| self.wall_ms.saturating_sub(at_ms)),
+            ago_ms: last_at_ms.map_or(0, |at_ms| self.wall_ms.saturating_sub(at_ms)),
         })
     }
 

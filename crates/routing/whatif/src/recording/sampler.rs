@@ -64,9 +64,9 @@ impl BehaviorSampler {
         let extra_patience_ms = extra_patience_ms.unwrap_or(PATIENCE_MS_MAX);
         let work_ms = choose(&self.random, &self.work_ms).unwrap_or(DEFAULT_WORK_MS);
         let accept_ms = choose(&self.random, &self.accept_ms).unwrap_or(DEFAULT_ACCEPT_MS);
-        let all_served = record.agent.is_some();
-        let has_abandoned = !all_served && record.waited_ms.is_some();
-        let (handle_ms, wrap_up_ms) = match all_served && record.handle_ms > 0 {
+        let was_served = record.agent.is_some();
+        let has_abandoned = !was_served && record.waited_ms.is_some();
+        let (handle_ms, wrap_up_ms) = match was_served && record.handle_ms > 0 {
             true => (record.handle_ms, record.wrap_up_ms),
             false => work_ms,
         };

@@ -186,8 +186,8 @@ impl ConversationTimeline {
             (HandlingState::Ended, _) => {}
             (HandlingState::Waiting, Phase::Active(active)) => {
                 self.next_segment(at, Some(active.agent.clone()));
-                let offer_ms = self.accepted_ms().next_back();
-                self.add_work(offer_ms.unwrap_or(0));
+                let last_accepted_ms = self.accepted_ms().next_back();
+                self.add_work(last_accepted_ms.unwrap_or(0));
                 self.state = HandlingState::Assigned;
             }
             (HandlingState::Waiting, Phase::Queued(_) | Phase::Offered(_)) => {

@@ -99,9 +99,8 @@ impl CrossCellRun {
         if let Some(id) = waiting.get(usize::from(a) % waiting.len().max(1)) {
             // A conversation that is already queued in the other cell can still request an idle
             // agent.
-            let wait_after_classification =
-                east.is_queued_remotely(self.pair.east.conversation(*id));
-            let queued = a >= 128 && !wait_after_classification;
+            let is_queued_remotely = east.is_queued_remotely(self.pair.east.conversation(*id));
+            let queued = a >= 128 && !is_queued_remotely;
             self.pair.request_agent_or_queue(*id, queued).unwrap();
         }
     }
@@ -323,12 +322,12 @@ fn check_east_abandons_west(pair: &mut CellPair) {
     let east = pair.east.state();
     assert_eq!(east.cross_cell().all_remote_requests(CELL).count(), 0);
     for found in east.conversations() {
-        let all_served = matches!(
+        let has_agent = matches!(
             found.phase,
             Phase::Offered(_) | Phase::Active(_) | Phase::WrapUp(_)
         );
         assert!(
-            !all_served,
+            !has_agent,
             "conversation is {:?}, but its agent's cell was abandoned",
             found.phase
         );

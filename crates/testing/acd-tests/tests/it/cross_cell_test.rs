@@ -46,9 +46,9 @@ fn waiting_conversation_is_served_by_remote_agent() {
     assert!(pair.is_quiescent());
     let ana = pair.west.state().agent(&agent("ana")).unwrap();
     assert_eq!((ana.handled, ana.worked_ms), (1, 0));
-    let remote_agent = pair.east.state().agent(&agent("ana")).unwrap();
+    let ana_in_east = pair.east.state().agent(&agent("ana")).unwrap();
     assert_eq!(
-        remote_agent.worked_ms, 5_000,
+        ana_in_east.worked_ms, 5_000,
         "the conversation's cell records the handle time"
     );
 }
@@ -277,8 +277,8 @@ fn remote_agent_lease_changes_reach_conversations_cell() {
         pair.west.wait_ms(600_000);
         pair.west.lease("ana", state).unwrap();
         pair.exchange();
-        let has_pending_request = pair.east.offered_to(request).is_some();
-        assert_eq!(has_pending_request, offer_stays, "{state:?}");
+        let is_offered = pair.east.offered_to(request).is_some();
+        assert_eq!(is_offered, offer_stays, "{state:?}");
         assert_eq!(pair.east.owner(owned).is_some(), owner_stays, "{state:?}");
         pair.exchange();
         pair.exchange();

@@ -116,8 +116,8 @@ fn pause_and_quarantine_are_reported_before_availability() {
     config.queues.get_mut(&queue("sales")).unwrap().paused = true;
     acd.activate_config(2, config);
     acd.log_in("ana");
-    let queue_override = acd.state().queue(&queue("sales")).unwrap();
-    let queue_override = queue_override.paused_by().unwrap();
+    let sales = acd.state().queue(&queue("sales")).unwrap();
+    let queue_override = sales.paused_by().unwrap();
     let both = [
         WaitCause::PausedBySupervisor(queue_override),
         WaitCause::PausedByConfig,

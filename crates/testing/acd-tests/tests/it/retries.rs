@@ -52,7 +52,7 @@ pub(super) fn pick_original(back: u8, originals: &[Option<OriginalRequest>]) -> 
 
 /// Asserts that a retry got the original reply and did not write or count anything.
 pub(super) fn check_retry(original: &OriginalRequest, done: &Applied, state: &State) {
-    let cell_for_agent = matches!(
+    let is_agent_or_queue_command = matches!(
         original.command,
         Command::LogIn(_)
             | Command::LogOut(_)
@@ -65,7 +65,9 @@ pub(super) fn check_retry(original: &OriginalRequest, done: &Applied, state: &St
     let unexpired = state.now().since_ms(original.now) < acd::idempotency::IDEMPOTENCY_TTL_MS;
     // A new routing configuration may have removed the agent or queue, along with its idempotency
     // records.
-    if !unexpired || (cell_for_agent && state.meta().config_version != original.config_version) {
+    if !unexpired
+        || (is_agent_or_queue_command && state.meta().config_version != original.config_version)
+    {
         return;
     }
     // Retries for an archived conversation are answered from the archive instead.

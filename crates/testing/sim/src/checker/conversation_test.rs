@@ -219,11 +219,11 @@ fn detects_writes_after_conversation_ends() {
         .action("close", (11, 20), 3)
         .send("b", (21, 30), 4);
     assert_eq!(after_close.violated_rule(), ORDER);
-    let join_refusal_hint = HistoryBuilder::default()
+    let after_refusal = HistoryBuilder::default()
         .send("a", (0, 10), 2)
         .refused("close", "{}", (11, 20), "CONVERSATION_CLOSED")
         .send("b", (21, 30), 4);
-    assert_eq!(join_refusal_hint.violated_rule(), ORDER);
+    assert_eq!(after_refusal.violated_rule(), ORDER);
     let closed_twice = HistoryBuilder::default()
         .send("a", (0, 10), 2)
         .action("close", (11, 20), 3)

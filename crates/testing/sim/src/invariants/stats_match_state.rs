@@ -169,15 +169,15 @@ fn find_combination<'f>(
 /// cell.
 fn is_sum(cells: &[&CellStats], reported: &CellStats) -> bool {
     let queue = |(name, numbers): (&String, &QueueCounts)| {
-        let write_cell_metrics = cells.iter().filter_map(|cell| cell.queues.get(name));
-        let sum = write_cell_metrics.fold(QueueCounts::default(), |sum, extra| {
+        let per_cell = cells.iter().filter_map(|cell| cell.queues.get(name));
+        let sum = per_cell.fold(QueueCounts::default(), |sum, extra| {
             std::array::from_fn(|at| sum[at] + extra[at])
         });
         sum == *numbers
     };
     let agent = |(name, units): (&String, &AgentUnits)| {
-        let mut write_cell_metrics = cells.iter().filter_map(|cell| cell.agents.get(name));
-        write_cell_metrics.any(|had| had == units)
+        let mut per_cell = cells.iter().filter_map(|cell| cell.agents.get(name));
+        per_cell.any(|had| had == units)
     };
     reported.queues.iter().all(queue) && reported.agents.iter().all(agent)
 }

@@ -28,20 +28,20 @@ pub(super) async fn change(ctx: &ClientCtx, params: &RoutingParams<'_>) {
         offer_s: offer_s(&ctx.random),
         ..*params
     };
-    let (from_first_item, of_second) = (sized(), sized());
+    let (of_first, of_second) = (sized(), sized());
     let (min, max) = SECOND_AFTER_MS;
     let after = Duration::from_millis(min + ctx.random.below(max - min));
     if !ctx.one_in(SECOND_ONE_IN) {
-        apply(ctx, &from_first_item, &first).await;
+        apply(ctx, &of_first, &first).await;
         return;
     }
     // Do not wait for the first response, because it arrives only after every cell has adopted the
     // change.
-    let simultaneous_targets = async {
+    let apply_second = async {
         sleep(after).await;
         apply(ctx, &of_second, &second).await
     };
-    join(apply(ctx, &from_first_item, &first), simultaneous_targets).await;
+    join(apply(ctx, &of_first, &first), apply_second).await;
 }
 
 /// Restores the initial configuration, retrying if a concurrent change interferes.

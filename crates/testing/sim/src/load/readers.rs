@@ -138,12 +138,7 @@ fn value_of_transcript(transcript: &Transcript, last: u64, found: &[(u64, String
 pub(super) fn check_attributes(ctx: &ClientCtx, summary: &ConversationSummary) {
     let id = &summary.conversation_id;
     let shown = summary.attributes.iter();
-    let shown = shown.map(|check_attributes| {
-        (
-            check_attributes.name.clone(),
-            check_attributes.value.clone(),
-        )
-    });
+    let shown = shown.map(|attribute| (attribute.name.clone(), attribute.value.clone()));
     let shown: Attributes = shown.collect();
     let result = ctx
         .checker()

@@ -105,9 +105,9 @@ mod tests {
             kind.observe(&hello),
             TrafficKind::Channel(ChannelKind::Append)
         );
-        let simultaneous_targets = Bytes::from([&CONSENSUS[..], &hello].concat());
+        let in_one_write = Bytes::from([&CONSENSUS[..], &hello].concat());
         assert_eq!(
-            TrafficKind::Unknown.observe(&simultaneous_targets),
+            TrafficKind::Unknown.observe(&in_one_write),
             TrafficKind::Channel(ChannelKind::Append)
         );
         assert_eq!(TrafficKind::Unknown.observe(&hello), TrafficKind::Other);

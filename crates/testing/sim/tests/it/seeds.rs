@@ -64,13 +64,13 @@ fn different_seeds_give_different_runs() {
 
 #[test]
 fn leader_is_isolated_between_commit_and_its_propagation() {
-    let is_isolated = |seed| {
+    let isolates_leader = |seed| {
         let (passed, printed) = run(seed, &["--hours", "0.003", "--faults", "partial-append"]);
         assert!(passed, "{printed}");
         printed.contains(" isolate")
     };
     // Try several seeds, because the leader is isolated only if a client writes during the fault.
-    assert!((1..=5).any(is_isolated));
+    assert!((1..=5).any(isolates_leader));
 }
 
 #[test]

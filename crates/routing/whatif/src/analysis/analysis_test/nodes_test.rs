@@ -167,20 +167,16 @@ fn wanted(index: u64) -> Command {
 
 #[test]
 fn lagging_replica_limits_covered_period() {
-    let covered_period = |conversation| {
+    let period_with = |conversation| {
         let mut recorder = idle_recorder(1, &[(1, 6), (2, 10)]);
         record_entry(&mut recorder, (2, 2), (20, wanted(conversation)));
         record_entry(&mut recorder, (2, 3), (30, Command::tick()));
         recorder.finish_directory((None, None), logs([1, 2]));
         recorder.covered_period()
     };
+    assert_eq!(period_with(1), HOUR_MS..30 * HOUR_MS, "the cell was idle");
     assert_eq!(
-        covered_period(1),
-        HOUR_MS..30 * HOUR_MS,
-        "the cell was idle"
-    );
-    assert_eq!(
-        covered_period(900),
+        period_with(900),
         HOUR_MS..6 * HOUR_MS,
         "another cell saw later entries"
     );
@@ -208,14 +204,14 @@ fn each_cell_is_read_from_most_complete_directory() {
 
 #[test]
 fn idle_cell_is_covered_up_to_latest_entry_of_its_node() {
-    let covered_period = |newest_ms| {
+    let period_with = |newest_ms| {
         let mut recorder = idle_recorder(1, &[(1, 6)]);
         let cells = [CellId(1), CellId(2)];
         recorder.finish_directory((None, None), (cells, newest_ms));
         recorder.covered_period()
     };
-    assert_eq!(covered_period(0), HOUR_MS..6 * HOUR_MS);
-    assert_eq!(covered_period(30 * HOUR_MS), HOUR_MS..30 * HOUR_MS);
+    assert_eq!(period_with(0), HOUR_MS..6 * HOUR_MS);
+    assert_eq!(period_with(30 * HOUR_MS), HOUR_MS..30 * HOUR_MS);
 }
 
 #[test]
