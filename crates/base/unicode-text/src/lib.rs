@@ -5,6 +5,7 @@
 
 use caseless::Caseless as _;
 use unicode_normalization::UnicodeNormalization as _;
+use unicode_normalization::char::is_combining_mark;
 
 const DOTLESS_I: char = '\u{131}';
 const COMBINING_ACUTE: char = '\u{301}';
@@ -33,9 +34,11 @@ pub fn is_invisible(character: char) -> bool {
             | '\u{1d159}')
 }
 
-/// Returns true if `text` has no visible character.
+/// Returns true if `text` has no visible character. A combining mark does not count, because it only
+/// modifies another character.
 pub fn is_blank(text: &str) -> bool {
-    text.chars().all(is_invisible)
+    text.chars()
+        .all(|character| is_invisible(character) || is_combining_mark(character))
 }
 
 /// Removes whitespace and [ignorable](is_ignorable) characters from both ends of `text`.
@@ -49,13 +52,21 @@ pub fn trim(text: &str) -> &str {
 /// This is Unicode's `NFKC_Casefold`, under which `ß` equals `SS` and `ς` equals `Σ`. The language
 /// of a text is unknown, so two language-specific rules always apply as well: the Turkish `İ` and
 /// `ı` equal `i`, and Greek letters lose their stress accent, which capitals omit.
+///
+/// Arabic and Hebrew also lose their optional vowel marks and the tatweel, and typographic hyphens
+/// and apostrophes become their ASCII forms.
 pub fn fold(text: impl Iterator<Item = char>) -> impl Iterator<Item = char> {
     let visible = text.filter(|character| !is_ignorable(*character));
+    // The acute accent is often typed as an apostrophe. NFKD would turn it into a space and a mark.
+    let visible = visible.map(|character| if character == '´' { '\'' } else { character });
     let folded = visible.nfkd().default_case_fold().nfkd();
+    let folded = folded
+        .filter(|character| !is_optional(*character))
+        .map(plain_punctuation);
     let mut base = ' ';
     let merged = folded.filter_map(move |character| match (base, character) {
         ('i', COMBINING_DOT_ABOVE) | ('α'..='ω', COMBINING_ACUTE) => None,
-        _ if unicode_normalization::char::is_combining_mark(character) => Some(character),
+        _ if is_combining_mark(character) => Some(character),
         (_, DOTLESS_I) => {
             base = 'i';
             Some(base)
@@ -66,6 +77,23 @@ pub fn fold(text: impl Iterator<Item = char>) -> impl Iterator<Item = char> {
         }
     });
     merged.nfc()
+}
+
+/// Returns true for the characters that writers of Arabic and Hebrew may add to a word without
+/// changing it: the tatweel, vowel marks and cantillation marks. The hamza is part of the spelling.
+fn is_optional(character: char) -> bool {
+    matches!(character,
+        '\u{591}'..='\u{5bd}' | '\u{5bf}' | '\u{5c1}'..='\u{5c2}' | '\u{5c4}'..='\u{5c5}'
+        | '\u{5c7}' | '\u{640}' | '\u{64b}'..='\u{652}' | '\u{670}')
+}
+
+/// Replaces a typographic hyphen or apostrophe with its ASCII form.
+fn plain_punctuation(character: char) -> char {
+    match character {
+        '\u{5be}' | '\u{2010}'..='\u{2013}' | '\u{2212}' => '-',
+        '\u{2bc}' | '\u{5f3}' | '\u{2018}' | '\u{2019}' | '\u{201b}' => '\'',
+        _ => character,
+    }
 }
 
 /// Returns the normal form of a tag, such as a topic: [folded](fold), with no whitespace at either
@@ -92,10 +120,25 @@ mod tests {
 
     #[test]
     fn text_is_blank_unless_a_character_is_visible() {
-        for blank in ["", " \t\r\n", "\u{a0}\u{3000}", "\0\u{7f}", "\u{2800}"] {
+        for blank in [
+            "",
+            " \t\r\n",
+            "\u{a0}\u{3000}",
+            "\0\u{7f}",
+            "\u{2800}",
+            "\u{301}",
+            " \u{64e}\u{20e3}",
+        ] {
             assert!(is_blank(blank), "{blank:?}");
         }
-        for visible in [".", " a ", "👍", "\u{2764}\u{fe0f}", "\u{200f}א"] {
+        for visible in [
+            ".",
+            " a ",
+            "👍",
+            "\u{2764}\u{fe0f}",
+            "\u{200f}א",
+            "e\u{301}",
+        ] {
             assert!(!is_blank(visible), "{visible:?}");
         }
     }
@@ -112,6 +155,13 @@ mod tests {
             (["sıkıntı", "SIKINTI", "Sıkıntı"], "sikinti"),
             (["λογαριασμός", "ΛΟΓΑΡΙΑΣΜΟΣ", "ΛΟΓΑΡΙΑΣΜΌΣ"], "λογαριασμοσ"),
             (["Café", "cafe\u{301}", "CAFÉ"], "café"),
+            (["إلغاء", "إلـغاء", "إِلْغَاء"], "إلغاء"),
+            (["ביטול", "בִּיטוּל", "ביט\u{fb35}ל"], "ביטול"),
+            (
+                ["e\u{2010}mail", "e\u{2011}mail", "e\u{2013}mail"],
+                "e-mail",
+            ),
+            (["can\u{2019}t", "can\u{2bc}t", "can´t"], "can't"),
         ] {
             assert_eq!(spellings.map(normalize_tag), [normal; 3]);
         }

@@ -62,12 +62,24 @@ impl NormalizedText {
 
 /// Returns the normalized characters of `text`. Every whitespace character becomes an ASCII space.
 pub(crate) fn normalize_chars(text: &str) -> impl Iterator<Item = char> {
-    let kept = text.chars().filter(|letter| !is_dropped(*letter));
-    fold(kept).map(|letter| match letter {
-        '\u{2018}' | '\u{2019}' => '\'',
+    let folded = text.split_inclusive(is_abbreviation_sign).flat_map(|part| {
+        let before = part.trim_end_matches(is_abbreviation_sign);
+        let kept = before.chars().filter(|letter| !is_dropped(*letter));
+        fold(kept).chain(part[before.len()..].chars())
+    });
+    folded.map(|letter| match letter {
         letter if letter.is_whitespace() => ' ',
         letter => simplified(letter),
     })
+}
+
+/// Returns true for signs such as `™` and `№`. They are not folded, because that would turn them
+/// into letters of the adjacent word.
+fn is_abbreviation_sign(letter: char) -> bool {
+    matches!(
+        letter,
+        '₨' | '℀' | '℁' | '℅' | '℆' | '№' | '℠' | '℡' | '™' | '℻' | '\u{1f16a}'..='\u{1f16c}'
+    )
 }
 
 fn simplified(letter: char) -> char {

@@ -109,6 +109,26 @@ fn keywords_and_patterns_use_full_case_folding() {
 }
 
 #[test]
+fn keywords_and_patterns_ignore_optional_marks_and_typography() {
+    for (word, message) in [
+        ("إلغاء", "إلـغاء"),
+        ("إلغاء", "إِلْغَاء"),
+        ("إِلْغَاء", "إلغاء"),
+        ("ביטול", "בִּיטוּל"),
+        ("e-mail", "e\u{2011}mail"),
+        ("e\u{2010}mail", "e-mail"),
+        ("can't", "can\u{2bc}t"),
+        ("iptal", "iptal™"),
+        ("iptal™", "İPTAL™"),
+        ("заказ", "заказ№5"),
+    ] {
+        assert!(is_match(keyword(word), message), "{word} in {message}");
+        let text = format!(r"\b{word}(?:\b|$)");
+        assert!(is_match(pattern(&text), message), "{text} in {message}");
+    }
+}
+
+#[test]
 fn word_boundary_is_the_same_for_keywords_and_patterns() {
     for (word, message, expected) in [
         ("best", "bestätigen", false),
