@@ -85,8 +85,8 @@ impl LeaderHandler {
         let attribute = || {
             let (name, value) = label.split_once('=')?;
             let mut attribute = CustomerAttribute {
-                name: name.trim().parse().ok()?,
-                value: value.trim().into(),
+                name: normalize::metadata(name).parse().ok()?,
+                value: normalize::metadata(value).into(),
             };
             self.handle.view().with(|cell, _| {
                 let config = cell.state().routing_config()?;

@@ -4,7 +4,7 @@
 //! Everything behind the edge compares bytes. Lookups normalize their arguments with the same
 //! functions, and each function leaves its own result unchanged.
 //!
-//! A value that exceeds its size limit is left as it is, so that validation reports its real size.
+//! A value that exceeds its size limit is not truncated, so that validation refuses it.
 
 use std::collections::BTreeSet;
 
@@ -19,26 +19,32 @@ use crate::limits;
 const PHONE_DIGITS: std::ops::RangeInclusive<usize> = 7..=15;
 
 /// Normalizes the customer ID, topics, language, time zone and display name of a request, and
-/// removes repeated topics.
+/// removes repeated topics, blank topics, and attributes with a blank name or value.
 ///
-/// Attributes are only trimmed. Their spelling depends on the routing configuration, so the cell's
-/// leader completes them with `RoutingConfig::normalize_attribute`.
+/// Attributes only pass through [`metadata`]. Their spelling depends on the routing configuration,
+/// so the cell's leader completes them with `RoutingConfig::normalize_attribute`.
 pub fn open(mut request: OpenRequest) -> OpenRequest {
     request.customer = customer(&request.customer);
     request.language = language(&request.language);
-    request.time_zone = trim(&request.time_zone).to_owned();
+    request.time_zone = metadata(&request.time_zone);
     if is_blank(&request.display_name) {
         request.display_name.clear();
     }
+    request.topics.retain(|topic| !is_blank(topic));
     if request.topics.len() <= limits::TOPICS_MAX {
         let mut seen = BTreeSet::new();
         let topics = request.topics.iter().map(|topic| tag(topic));
-        request.topics = topics.filter(|topic| seen.insert(topic.clone())).collect();
+        request.topics = topics
+            .filter(|topic| !topic.is_empty() && seen.insert(topic.clone()))
+            .collect();
     }
     for attribute in &mut request.attributes {
-        attribute.name = trim(&attribute.name).to_owned();
-        attribute.value = opaque(&attribute.value, limits::SHORT_BYTES_MAX);
+        attribute.name = metadata(&attribute.name);
+        attribute.value = metadata(&attribute.value);
     }
+    request
+        .attributes
+        .retain(|attribute| !attribute.name.is_empty() && !attribute.value.is_empty());
     request
 }
 
@@ -60,12 +66,25 @@ pub fn customer(id: &str) -> String {
         .unwrap_or(id)
 }
 
-/// Returns the normal form of a tag, such as a topic.
+/// Returns the normal form of a tag, such as a topic. It is empty if the tag is blank.
 pub fn tag(text: &str) -> String {
-    match trim(text).len() <= limits::SHORT_BYTES_MAX {
-        true => normalize_tag(text),
-        false => text.to_owned(),
+    let text = metadata(text);
+    match text.len() <= limits::SHORT_BYTES_MAX {
+        // Folding can leave nothing but combining marks.
+        true => metadata(&normalize_tag(&text)),
+        false => text,
     }
+}
+
+/// Returns the normal form of optional text, such as an attribute value: trimmed, in NFC, and with
+/// one space for each run of whitespace and control characters. It is empty if `text` is blank.
+pub fn metadata(text: &str) -> String {
+    if is_blank(text) {
+        return String::new();
+    }
+    let words = text.split(|c: char| c.is_whitespace() || c.is_control());
+    let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
+    opaque(&words.join(" "), limits::SHORT_BYTES_MAX)
 }
 
 /// Returns the language tag in `text`, without the suffix of a POSIX locale (`de_DE.UTF-8`) or the
@@ -94,7 +113,9 @@ fn email_address(text: &str) -> Option<String> {
     let in_host_name = |c: char| !c.is_ascii() || c.is_ascii_alphanumeric() || "-.".contains(c);
     let is_domain = validity.is_ok() && domain.contains('.') && domain.chars().all(in_host_name);
     let is_address = is_domain && !local.is_empty();
-    is_address.then(|| format!("{}@{domain}", local.to_lowercase().nfc()))
+    // `Σ` has two lowercase forms. Full case folding would go too far: it merges `ß` with `ss`.
+    let local = local.to_lowercase().replace('ς', "σ");
+    is_address.then(|| format!("{}@{domain}", local.nfc()))
 }
 
 /// Returns an international phone number in E.164 form, or `None` if `text` is not one.
@@ -115,6 +136,8 @@ fn phone_number(text: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use proto_api::v1::CustomerAttribute;
+
     use super::*;
 
     #[test]
@@ -125,6 +148,8 @@ mod tests {
             ("ｂｕｙｅｒ＠example。com", "buyer@example.com"),
             ("jo@XN--BCHER-KVA.example", "jo@bücher.example"),
             ("JO\u{308}RG@BU\u{308}CHER.example", "jörg@bücher.example"),
+            ("ΟΔΟΣ@x.gr", "οδοσ@x.gr"),
+            ("οδος@x.gr", "οδοσ@x.gr"),
             ("+1 (555) 010-0199", "+15550100199"),
             ("tel:+1-555-010-0199", "+15550100199"),
             (
@@ -167,5 +192,35 @@ mod tests {
         assert_eq!(request.topics, ["hotels", "酒店"]);
         assert_eq!(request.language, "de_de");
         assert_eq!(request.display_name, "");
+    }
+
+    #[test]
+    fn blank_or_multiline_metadata_does_not_refuse_the_contact() {
+        let attribute = |name: &str, value: &str| CustomerAttribute {
+            name: name.into(),
+            value: value.into(),
+        };
+        let request = open(OpenRequest {
+            request_id: "r1".into(),
+            account: "web".into(),
+            customer: "jo".into(),
+            topics: ["vip", " ", "", "\u{640}", "lost\0bag"]
+                .map(String::from)
+                .into(),
+            attributes: vec![
+                attribute("note", ""),
+                attribute("\u{200b}", "gold"),
+                attribute("home\taddress", " 1 Main St\r\nSpringfield\0"),
+            ],
+            language: "\u{2800}".into(),
+            time_zone: "\0".into(),
+            ..OpenRequest::default()
+        });
+        assert_eq!(crate::validate::open(&request), Ok(()));
+        assert_eq!(request.topics, ["vip", "lost bag"]);
+        assert_eq!(
+            request.attributes,
+            [attribute("home address", "1 Main St Springfield")]
+        );
     }
 }
