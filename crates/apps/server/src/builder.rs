@@ -481,7 +481,7 @@ async fn serve_clients(
 /// Starts the admin HTTP server (metrics and readiness), or returns `None` if no admin port is
 /// configured.
 fn serve_admin(
-    (config, env): (&Config, &Env),
+    env: &Env,
     listener: Option<Box<dyn Listener>>,
     (storage, node_status, quorum_probe): (&NodeStorage, &Arc<NodeStatus>, QuorumProbe),
     (rpc, telemetry, deps): (Arc<RpcMetrics>, Telemetry, &NodeDeps),
@@ -495,7 +495,6 @@ fn serve_admin(
         dir: storage.dir.clone(),
         log_output: deps.logs.as_ref().and_then(|logs| logs.output.clone()),
         labels: NodeLabels {
-            cluster: config.cluster.name.clone(),
             site: identity.site.clone(),
             node: identity.node_name.clone(),
         },
@@ -532,7 +531,7 @@ pub(crate) async fn build_node(
     let readiness_state = ReadinessState::default();
     let probe = control.quorum_probe(&inner.cells);
     let admin = serve_admin(
-        (config, env),
+        env,
         listeners.admin,
         (&storage, &inner.node_status, probe),
         (client_services.rpc, telemetry.clone(), &deps),

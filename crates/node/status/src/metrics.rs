@@ -252,16 +252,14 @@ pub struct MetricsCollector {
     pub quorum_probe: QuorumProbe,
     /// The node's data directory.
     pub dir: PathBuf,
-    /// The label values for `antiphon_build_info`.
+    /// The site and node labels of `antiphon_build_info`.
     pub labels: NodeLabels,
     /// The stream that the process logs to, if it can drop lines.
     pub log_output: Option<NonBlockingOutput>,
 }
 
-/// The cluster, site and node names that identify a node.
+/// The site and node names that identify a node.
 pub struct NodeLabels {
-    /// The display name of the cluster.
-    pub cluster: String,
     /// The name of this node's site.
     pub site: String,
     /// The name of this node.
@@ -277,11 +275,13 @@ impl MetricsCollector {
         page.metric(&requests::metrics::REQUESTS);
         page.metric(&requests::metrics::DURATION);
         page.metric(&intake_hook::INTAKE_HOOK_CALLS);
-        let NodeLabels {
-            cluster,
-            site,
-            node,
-        } = &self.labels;
+        let NodeLabels { site, node } = &self.labels;
+        // Only the first node has the cluster's name in its configuration.
+        let control = status.control.latest();
+        let cluster = control
+            .cluster
+            .as_ref()
+            .map_or("", |cluster| cluster.name.as_str());
         page.metric(&BUILD_INFO)
             .sample(&[control_state::VERSION, cluster, site, node], 1);
         page.single(&READY, u8::from(is_ready));

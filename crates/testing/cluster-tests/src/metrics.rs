@@ -8,6 +8,7 @@ use http_body_util::{BodyExt, Empty};
 use hyper_util::rt::TokioIo;
 use platform::memory::{MemoryDisk, SyncFault};
 use platform::{Env, memory};
+use server::dev::{DevOptions, config};
 use status::metrics::table;
 use tokio::time::timeout;
 
@@ -15,6 +16,7 @@ use crate::archiving::{message, send_and_close};
 use crate::conversations::{
     addresses_leader_last, client_of, formed, open_conversation, open_conversation_as,
 };
+use crate::recover::start_and_wait_ready;
 
 /// Sends a GET request to a node's admin port and returns the status and body.
 pub(crate) async fn http_get(env: &Env, address: &str, path: &str) -> (u16, String) {
@@ -69,6 +71,30 @@ async fn page_has_each_declared_metric_exactly_once() {
         });
         assert!(known, "{line}");
     }
+    dev.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn joined_node_reports_the_name_of_the_cluster() {
+    let env = memory::env(41);
+    let dev = formed(&env, false).await;
+    let machine = Env {
+        disk: Arc::new(MemoryDisk::default()),
+        ..env.clone()
+    };
+    let options = DevOptions {
+        port: 0,
+        ..DevOptions::default()
+    };
+    let mut config = config(&options, 0);
+    config.node.name = "spare".to_owned();
+    config.cluster.name = "default".to_owned();
+    config.cluster.join = vec![dev.nodes()[1].addresses().peer.to_string()];
+    let joined = start_and_wait_ready(&machine, config).await.unwrap();
+    let address = joined.addresses().admin.unwrap().to_string();
+    let (_, page) = http_get(&env, &address, "/metrics").await;
+    assert!(page.contains("cluster=\"dev\""), "{page}");
+    joined.shutdown().await;
     dev.shutdown().await;
 }
 
