@@ -57,6 +57,7 @@ fn node_table(status: &api::GetStatusResponse, terminal: Terminal) -> String {
         "VOTER IN",
         "UPTIME>",
         "VERSION",
+        "ID>",
     ]);
     for node in nodes {
         let state = match (node.decommissioning, node.reachable) {
@@ -77,6 +78,7 @@ fn node_table(status: &api::GetStatusResponse, terminal: Terminal) -> String {
             group_names(status, |group| is_voter(group, &node.node)),
             up,
             node.version.clone(),
+            node.node_id.to_string(),
         ]);
     }
     render_table(&table)
@@ -172,6 +174,22 @@ async fn remaining_members(conn: &CliConnection, nodes: &[String]) -> Vec<String
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn node_row_ends_with_the_numeric_id() {
+        let status = api::GetStatusResponse {
+            nodes: vec![api::NodeView {
+                node_id: 42,
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        let text = node_table(&status, Terminal::plain());
+        let last = text
+            .lines()
+            .filter_map(|line| line.split_whitespace().last());
+        assert_eq!(last.collect::<Vec<_>>(), ["ID", "42"]);
+    }
 
     #[test]
     fn node_row_shows_voter_groups_and_leaving_state() {

@@ -393,8 +393,7 @@ impl CellHost {
             _members: members,
         };
         self.shared.cells.write().insert(id, Arc::new(local));
-        let at_node = deps.node;
-        tracing::info!(cell = cell.name, at_node, "started a cell replica");
+        tracing::info!(cell = cell.name, "started a cell replica");
         Ok(())
     }
 

@@ -200,11 +200,6 @@ impl StatusAggregator {
         std::iter::once(own).chain(others).collect()
     }
 
-    fn node_name(&self) -> String {
-        let control = self.node_status.control.latest();
-        control.node_name(NodeId(self.node_status.node))
-    }
-
     async fn query_peers(&self) -> BTreeMap<u64, PeerReport> {
         let local = self.node_status.node;
         let peers: Vec<u64> = {
@@ -271,7 +266,7 @@ impl StatusAggregator {
             self.node_status.calendar.update_from_offsets(&offsets);
             let skew = detector.check(&offsets);
             if let ClockSkew::NewlySkewed(problem) = &skew {
-                tracing::warn!(at_node = self.node_name(), problem, "clock skew detected");
+                tracing::warn!(problem, "clock skew detected");
             }
             rtts.record(
                 reports
@@ -285,11 +280,7 @@ impl StatusAggregator {
             };
             let rtt_warning = rtts.problem(profile);
             if let Some(problem) = rtt_warning.as_ref().filter(|_| !had_rtt_warning) {
-                tracing::warn!(
-                    at_node = self.node_name(),
-                    problem,
-                    "network latency exceeds the timing profile"
-                );
+                tracing::warn!(problem, "network latency exceeds the timing profile");
             }
             had_rtt_warning = rtt_warning.is_some();
             let problems = skew.problem().into_iter().chain(rtt_warning);
