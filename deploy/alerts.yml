@@ -51,11 +51,11 @@ groups:
 
       # The node's peers report the conflict, because the affected process stops.
       - alert: NodeRolledBack
-        expr: max by (peer) (antiphon_peer_identity_conflict{kind="rolled_back"}) == 1
+        expr: max by (peer) (antiphon_peer_identity_conflict{kind=~"rolled_back|diverged"}) == 1
         labels:
           severity: page
         annotations:
-          summary: "The data of node {{ $labels.peer }} was rolled back, so the node does not vote"
+          summary: "The data of node {{ $labels.peer }} was rolled back or has diverged, so the node does not vote"
           runbook: "runbook.md#node-rolled-back"
 
       - alert: NodeDuplicated

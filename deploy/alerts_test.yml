@@ -57,7 +57,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, peer: fra-n1 }
             exp_annotations:
-              summary: "The data of node fra-n1 was rolled back, so the node does not vote"
+              summary: "The data of node fra-n1 was rolled back or has diverged, so the node does not vote"
               runbook: "runbook.md#node-rolled-back"
       - alertname: NodeDuplicated
         eval_time: 15s

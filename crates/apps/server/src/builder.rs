@@ -42,9 +42,7 @@ use node_admin::isolation::NetworkIsolation;
 use node_admin::{LocalNodeAdmin, NodeAdminDeps};
 use platform::{Env, Listener};
 use ports::Group;
-use raft::{
-    Directory, GroupHandle, GroupSpec, Host, IdentityConflict, Member, Profile, RollbackGuard,
-};
+use raft::{Directory, GroupHandle, GroupSpec, Host, Member, Profile, RollbackGuard};
 use requests::methods::MethodTable;
 use requests::metrics::RpcMetrics;
 use spool::{Spool, SpoolDeps};
@@ -592,8 +590,8 @@ pub(crate) fn spawn_config_watcher(env: &Env, node: &Arc<RunningNode>) {
     env.edge.spawn("config watcher", watcher).detach();
 }
 
-/// Spawns the task that fails the node if a peer reveals that its data was rolled back, or that it is
-/// a second process with its node ID.
+/// Spawns the task that fails the node if a peer reveals that its data was rolled back or has
+/// diverged, or that it is a second process with its node ID.
 fn spawn_conflict_watcher(
     (config, env): (&Config, &Env),
     running: &Arc<RunningNode>,
@@ -602,12 +600,10 @@ fn spawn_conflict_watcher(
     let (running, dir) = (running.clone(), config.node.data_dir.clone());
     let watcher = async move {
         let stop = running.stop.token();
-        let node = running.identity.node_name.clone();
-        let error = match stop.run_until_cancelled(guard.own_conflict()).await {
-            Some(IdentityConflict::RolledBack) => NodeError::RolledBack { dir },
-            Some(IdentityConflict::DuplicateProcess) => NodeError::DuplicateProcess { node, dir },
-            None => return,
+        let Some(conflict) = stop.run_until_cancelled(guard.own_conflict()).await else {
+            return;
         };
+        let error = NodeError::from_conflict(conflict, &running.identity.node_name, &dir);
         tracing::error!(at_node = running.identity.node_name, %error, "the node must stop");
         running.failure.send_replace(Some(Arc::new(error)));
     };

@@ -23,7 +23,7 @@ pub use bootstrap::probe::{PortKind, identify_port};
 pub use bootstrap::recover::{
     RecoverError, Recovered, RecoveryPlan, SurvivingReplica, plan_recovery, recover,
 };
-pub use bootstrap::{InitOptions, NodeError, init};
+pub use bootstrap::{InitOptions, NodeError, check_recorded_conflict, init};
 pub use control_state::CONTROL_NAME;
 pub use introspect::{NodeInspector, ReplicaObservation};
 pub use node_admin::ProcessHandles;

@@ -432,6 +432,7 @@ async fn open_raft_storage(
     data: &DataDir,
     identity: &NodeIdentity,
 ) -> Result<(Wal, SnapshotStore, RollbackGuard), NodeError> {
+    bootstrap::check_recorded_conflict(config, env).await?;
     let snapshots = SnapshotStore::open(env, &data.snapshot_dir()).await?;
     if config.node.replace_damaged {
         snapshots.verify_all().await?;
@@ -445,11 +446,7 @@ async fn open_raft_storage(
             "repaired the write-ahead log at startup"
         );
     }
-    let Some(guard) = RollbackGuard::open(env, data.path(), identity, wal.position()).await? else {
-        wal.close().await;
-        let dir = config.node.data_dir.clone();
-        return Err(NodeError::RolledBack { dir });
-    };
+    let guard = RollbackGuard::open(env, data.path(), identity, wal.position()).await?;
     Ok((wal, snapshots, guard))
 }
 

@@ -176,7 +176,12 @@ async fn start(
     let raft = starting.await.map_err(|error| error.to_string())?;
     // This cannot fail, because a replica is started only once.
     let _ = shared.raft_metrics.set(raft.metrics());
-    let handler = GroupRpcHandler::new(raft.clone(), context.clone(), Arc::clone(&shared), profile);
+    let handler = GroupRpcHandler::new(
+        raft.clone(),
+        context.clone(),
+        Arc::clone(&shared),
+        &host.transport,
+    );
     host.transport.register_group(spec.group.0, handler);
     let group_log = context.log.clone();
     let maintenance =
@@ -415,9 +420,12 @@ impl RunningGroup {
     /// snapshot. Returns `None` while it runs and after [`Self::shutdown`].
     #[must_use]
     pub fn fatal_error(&self) -> Option<String> {
+        // A panic in openraft's core task publishes no error. It only closes the watch channels.
+        let has_exited = self.leadership.has_changed().is_err();
         self.with_metrics(|metrics| match &metrics.running_state {
+            _ if self.shared.is_shutting_down.load(Ordering::Relaxed) => None,
+            Ok(()) if has_exited => Some("the Raft task panicked".to_owned()),
             Ok(()) | Err(Fatal::Stopped) => None,
-            Err(_) if self.shared.is_shutting_down.load(Ordering::Relaxed) => None,
             Err(error) => Some(error.to_string()),
         })
     }
@@ -904,6 +912,21 @@ mod tests {
     use std::future::ready;
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn panic_in_the_raft_task_is_a_fatal_error() {
+        let cluster = crate::testing::Cluster::three_voters().await;
+        let group = &cluster.nodes[&2].group;
+        assert_eq!(group.fatal_error(), None);
+        let panic = |_: &openraft::RaftState<Types>| -> u8 { panic!("injected") };
+        assert!(group.raft.with_raft_state(panic).await.is_err());
+        let mut leadership = group.leadership();
+        let closed = async { while leadership.changed().await.is_ok() {} };
+        tokio::time::timeout(crate::testing::TEST_TIMEOUT, closed)
+            .await
+            .unwrap();
+        assert!(group.fatal_error().is_some());
+    }
 
     #[tokio::test]
     async fn synthesized_ack_does_not_confirm_a_read() {

@@ -13,15 +13,15 @@
 use std::time::Duration;
 
 use mutants::mutant;
-use proto_internal::raft::v1::{Incarnation, Watermark};
+use proto_internal::raft::v1::{DataConflict, Incarnation, Watermark};
 use tokio::time::Instant;
 
 /// Number of incarnations that a node remembers. An older watermark cannot be checked.
 const HISTORY_MAX: usize = 64;
 /// How long a connected process counts as running after its last frame. It sends one every second.
 const LIVENESS_WINDOW: Duration = Duration::from_millis(2_500);
-/// Refusals that are closer together than this count as one.
-const REFUSAL_SPACING: Duration = Duration::from_secs(1);
+/// Refusals that are closer together than this count as one. A refused process retries every second.
+const REFUSAL_SPACING: Duration = Duration::from_millis(900);
 /// Number of refusals after which a peer reports a duplicate process. A node that restarts after a
 /// power loss is refused at most three times, because its old process soon counts as stopped.
 const REFUSALS_TO_REPORT: u32 = 5;
@@ -37,6 +37,30 @@ pub enum IdentityConflict {
     RolledBack,
     /// A second process claims the node ID while the first is running.
     DuplicateProcess,
+    /// The node has committed entries that a later leader lacks. This follows a rollback that no
+    /// reachable peer could detect, and means that the group has lost acknowledged writes.
+    Diverged,
+}
+
+impl IdentityConflict {
+    /// Returns the conflict that a message or a file records.
+    pub(crate) fn from_wire(conflict: DataConflict) -> Option<Self> {
+        match conflict {
+            DataConflict::Unspecified => None,
+            DataConflict::RolledBack => Some(Self::RolledBack),
+            DataConflict::Diverged => Some(Self::Diverged),
+        }
+    }
+
+    /// Encodes a conflict that concerns the node's data. A duplicate process is not recorded.
+    pub(crate) fn to_wire(conflict: Option<Self>) -> i32 {
+        let wire = match conflict {
+            None | Some(Self::DuplicateProcess) => DataConflict::Unspecified,
+            Some(Self::RolledBack) => DataConflict::RolledBack,
+            Some(Self::Diverged) => DataConflict::Diverged,
+        };
+        wire.into()
+    }
 }
 
 /// Appends a new incarnation to `history`, and drops the oldest one if the history is full.
@@ -96,8 +120,8 @@ impl Refusals {
 pub(crate) struct PeerRecord {
     /// The peer's admitted incarnation and the highest log position that it has reported.
     pub(crate) watermark: Option<Watermark>,
-    /// True if a process with the peer's ID was refused because of a rollback.
-    pub(crate) is_rolled_back: bool,
+    /// Why the data of a process with the peer's ID was refused.
+    pub(crate) data_conflict: Option<IdentityConflict>,
     /// The handshakes that the peer refused because it is connected to another process with this
     /// node's ID.
     pub(crate) refusals_received: Refusals,
@@ -109,10 +133,10 @@ pub(crate) struct PeerRecord {
 
 impl PeerRecord {
     /// Restores a record from disk.
-    pub(crate) fn stored(watermark: Option<Watermark>, is_rolled_back: bool) -> Self {
+    pub(crate) fn stored(watermark: Option<Watermark>, conflict: DataConflict) -> Self {
         Self {
             watermark,
-            is_rolled_back,
+            data_conflict: IdentityConflict::from_wire(conflict),
             ..Self::default()
         }
     }
@@ -140,7 +164,7 @@ impl PeerRecord {
                 return Err(IdentityConflict::DuplicateProcess);
             }
             if (self.watermark).is_some_and(|known| !contains(history, u64::MAX, &known)) {
-                self.is_rolled_back = true;
+                self.data_conflict = Some(IdentityConflict::RolledBack);
                 return Err(IdentityConflict::RolledBack);
             }
             self.watermark = Some(Watermark {
@@ -150,7 +174,7 @@ impl PeerRecord {
             });
             (self.connections, self.refusals_sent) = (0, Refusals::default());
         }
-        self.is_rolled_back = false;
+        self.data_conflict = None;
         self.connections += 1;
         self.last_frame = Some(now);
         Ok(current.nonce)
@@ -178,8 +202,8 @@ impl PeerRecord {
     pub(crate) fn conflict(&self, now: Instant) -> Option<IdentityConflict> {
         let Refusals { count, last } = self.refusals_sent;
         let is_recent = last.is_some_and(|last| now - last <= DUPLICATE_REPORT_PERIOD);
-        if self.is_rolled_back && !self.is_running(now) {
-            Some(IdentityConflict::RolledBack)
+        if self.data_conflict.is_some() && !self.is_running(now) {
+            self.data_conflict
         } else if count >= REFUSALS_TO_REPORT && is_recent {
             Some(IdentityConflict::DuplicateProcess)
         } else {
@@ -306,7 +330,7 @@ mod tests {
     #[test]
     fn rollback_is_reported_until_the_current_data_returns() {
         let now = Instant::now();
-        let mut record = PeerRecord::stored(Some(watermark(1, 11, 9)), false);
+        let mut record = PeerRecord::stored(Some(watermark(1, 11, 9)), DataConflict::Unspecified);
         let refused = record.admit(&history(&[(11, 0), (12, 8)]), now);
         assert_eq!(refused, Err(IdentityConflict::RolledBack));
         assert_eq!(record.conflict(now), Some(IdentityConflict::RolledBack));

@@ -109,6 +109,13 @@ pub(crate) fn committed(group: &GroupLog) -> io::Result<Option<LogId>> {
     Ok(mark.map(wire::log_id_from_proto))
 }
 
+/// Returns the most recently saved vote.
+pub(crate) fn stored_vote(group: &GroupLog) -> io::Result<Option<Vote>> {
+    let vote = group.vote().map(pb::Vote::decode).transpose();
+    let vote = vote.map_err(|error| decode_error("vote", &error))?;
+    Ok(vote.map(wire::vote_from_proto))
+}
+
 /// Persists the term 0 vote that openraft assumes when no vote is stored.
 pub(crate) async fn write_initial_vote(group: &GroupLog, node: u64) -> Result<(), WalError> {
     let vote = pb::Vote {
@@ -173,11 +180,7 @@ impl RaftLogReader<Types> for Log {
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
-        let Some(bytes) = self.group.vote() else {
-            return Ok(None);
-        };
-        let vote = pb::Vote::decode(bytes).map_err(|error| decode_error("vote", &error))?;
-        Ok(Some(wire::vote_from_proto(vote)))
+        stored_vote(&self.group)
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {

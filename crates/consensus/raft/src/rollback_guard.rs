@@ -32,7 +32,7 @@ const WATERMARKS_FILE: &str = "watermarks";
 /// Interval for saving the watermarks, and for sending this node's log position to idle peers.
 pub(crate) const WATERMARK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a node keeps running after it learns of its conflict, so that its peers learn of it too.
-const NOTICE_PERIOD: Duration = Duration::from_millis(1_500);
+const NOTICE_PERIOD: Duration = Duration::from_millis(2_500);
 /// Maximum number of peers that are tracked. It is far above the size of a cluster.
 const PEERS_MAX: usize = 4_096;
 
@@ -62,8 +62,24 @@ impl RollbackGuard {
         Self::new(history, SyncPosition::default(), BTreeMap::new(), None)
     }
 
+    /// Returns the conflict that an earlier run recorded in the data directory `dir`. A node must not
+    /// start if there is one.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be read.
+    pub async fn recorded_conflict(
+        env: &Env,
+        dir: &Path,
+        identity: &NodeIdentity,
+    ) -> io::Result<Option<IdentityConflict>> {
+        let stored = GuardFiles::new(env, dir, identity)
+            .read(INCARNATIONS_FILE)
+            .await?;
+        Ok(IdentityConflict::from_wire(stored.conflict()))
+    }
+
     /// Loads the state from the data directory `dir` and begins a new incarnation, whose log is at
-    /// `position`. Returns `None` if an earlier start found that this node was rolled back.
+    /// `position`. Check [`Self::recorded_conflict`] first.
     ///
     /// # Errors
     /// Fails if the files cannot be read or written. A full disk is not an error: the node then
@@ -73,16 +89,9 @@ impl RollbackGuard {
         dir: &Path,
         identity: &NodeIdentity,
         position: SyncPosition,
-    ) -> io::Result<Option<Self>> {
-        let files = GuardFiles {
-            env: env.clone(),
-            dir: dir.to_owned(),
-            owner: format!("{}/{}", identity.cluster_id, identity.node_id),
-        };
+    ) -> io::Result<Self> {
+        let files = GuardFiles::new(env, dir, identity);
         let stored = files.read(INCARNATIONS_FILE).await?;
-        if stored.is_rolled_back {
-            return Ok(None);
-        }
         let mut next = stored.clone();
         incarnation::begin(&mut next.history, env.random.next_u64(), position.get());
         let history = match files.write(INCARNATIONS_FILE, next.clone()).await {
@@ -91,9 +100,8 @@ impl RollbackGuard {
             Err(error) => return Err(error),
         };
         let peers = files.read(WATERMARKS_FILE).await?.peers.into_iter();
-        let peers = peers.map(|it| (it.node, PeerRecord::stored(it.watermark, it.is_rolled_back)));
-        let guard = Self::new(history, position, peers.collect(), Some(files));
-        Ok(Some(guard))
+        let peers = peers.map(|it| (it.node, PeerRecord::stored(it.watermark, it.conflict())));
+        Ok(Self::new(history, position, peers.collect(), Some(files)))
     }
 
     fn new(
@@ -120,8 +128,8 @@ impl RollbackGuard {
         peers.iter().filter_map(conflict).collect()
     }
 
-    /// Waits until a peer reveals that this process must stop, and returns the reason. A rollback is
-    /// recorded on disk first.
+    /// Waits until a peer reveals that this process must stop, and returns the reason. A conflict that
+    /// concerns the data is recorded on disk first.
     pub async fn own_conflict(&self) -> IdentityConflict {
         let mut own = self.shared.own_conflict.subscribe();
         let conflict = loop {
@@ -130,15 +138,17 @@ impl RollbackGuard {
             }
             platform::changed(&mut own).await;
         };
-        if let (IdentityConflict::RolledBack, Some(files)) = (conflict, &self.shared.files) {
+        if let Some(files) = &self.shared.files
+            && conflict != IdentityConflict::DuplicateProcess
+        {
             let stored = pb::RollbackGuardFile {
                 history: self.shared.history.clone(),
-                is_rolled_back: true,
+                conflict: IdentityConflict::to_wire(Some(conflict)),
                 ..Default::default()
             };
-            // Without the record, the peers reveal the rollback again at the next start.
+            // Without the record, the peers reveal the conflict again at the next start.
             if let Err(error) = files.write(INCARNATIONS_FILE, stored).await {
-                tracing::warn!(%error, "failed to record that this node was rolled back");
+                tracing::warn!(%error, "failed to record that this node must not start again");
             }
         }
         sleep(NOTICE_PERIOD).await;
@@ -157,7 +167,7 @@ impl RollbackGuard {
         let peer = peers.get(&peer);
         pb::Attestation {
             history: self.shared.history.clone(),
-            is_rolled_back: own_conflict == Some(IdentityConflict::RolledBack),
+            conflict: IdentityConflict::to_wire(own_conflict),
             watermark: peer.and_then(|peer| peer.watermark),
             watermark_is_running: peer.is_some_and(|peer| peer.is_running(Instant::now())),
         }
@@ -178,9 +188,9 @@ impl RollbackGuard {
         }
         let record = peers.entry(peer).or_default();
         self.check_self(remote, &mut record.refusals_received, now)?;
-        if remote.is_rolled_back {
-            record.is_rolled_back = true;
-            return Err("the peer's data was rolled back");
+        if let Some(conflict) = IdentityConflict::from_wire(remote.conflict()) {
+            record.data_conflict = Some(conflict);
+            return Err("the peer must not vote with its data");
         }
         match record.admit(&remote.history, now) {
             Ok(nonce) => Ok(AdmittedPeer {
@@ -188,10 +198,10 @@ impl RollbackGuard {
                 peer,
                 nonce,
             }),
-            Err(IdentityConflict::RolledBack) => Err("the peer's data was rolled back"),
             Err(IdentityConflict::DuplicateProcess) => {
                 Err("another process with the peer's node ID is still connected")
             }
+            Err(_) => Err("the peer's data was rolled back"),
         }
     }
 
@@ -222,10 +232,12 @@ impl RollbackGuard {
             None => Ok(()),
             Some(IdentityConflict::RolledBack) => Err("this node's data was rolled back"),
             Some(IdentityConflict::DuplicateProcess) => Err("this process is a duplicate"),
+            Some(IdentityConflict::Diverged) => Err("this node's log has diverged"),
         }
     }
 
-    fn set_own_conflict(&self, conflict: IdentityConflict) {
+    /// Records that this process must stop. Only the first conflict is kept.
+    pub(crate) fn set_own_conflict(&self, conflict: IdentityConflict) {
         self.shared.own_conflict.send_if_modified(|own| {
             let is_first = own.is_none();
             own.get_or_insert(conflict);
@@ -247,7 +259,7 @@ impl RollbackGuard {
                 let stored = |(node, peer): (&u64, &PeerRecord)| pb::StoredPeer {
                     node: *node,
                     watermark: peer.watermark,
-                    is_rolled_back: peer.is_rolled_back,
+                    conflict: IdentityConflict::to_wire(peer.data_conflict),
                 };
                 peers.iter().map(stored).collect()
             };
@@ -306,6 +318,14 @@ struct GuardFiles {
 }
 
 impl GuardFiles {
+    fn new(env: &Env, dir: &Path, identity: &NodeIdentity) -> Self {
+        Self {
+            env: env.clone(),
+            dir: dir.to_owned(),
+            owner: format!("{}/{}", identity.cluster_id, identity.node_id),
+        }
+    }
+
     /// Reads a file. The result is empty if the file is missing or corrupt, or if it was written
     /// under an earlier cluster ID or node ID. Peers treat a lost history as a rollback.
     async fn read(&self, name: &str) -> io::Result<pb::RollbackGuardFile> {

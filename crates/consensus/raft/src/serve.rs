@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use mutants::mutant;
-use openraft::raft::{StreamAppendError, StreamAppendResult, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult, VoteRequest};
 use openraft::storage::Snapshot;
 use openraft::{Raft, RaftState};
 use prost::Message;
@@ -22,10 +22,11 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::log::{committed, to_log_id};
-use crate::profile::Profile;
+use crate::incarnation::IdentityConflict;
+use crate::log::{committed, stored_vote, to_log_id};
 use crate::replica::{Replica, ReplicaContext, ReplicaShared, SnapshotBody};
-use crate::transport::{InboundHandler, PeerResponse, SnapshotPart, failure};
+use crate::rollback_guard::RollbackGuard;
+use crate::transport::{InboundHandler, PeerResponse, SnapshotPart, Transport, failure};
 use crate::types::{SnapshotMeta, Types, Vote};
 use crate::wire::{self, BadMessage};
 
@@ -37,6 +38,7 @@ pub(crate) struct GroupRpcHandler {
     raft: RaftInstance,
     context: ReplicaContext,
     shared: Arc<ReplicaShared>,
+    guard: RollbackGuard,
     /// The heartbeat interval.
     heartbeat: Duration,
     /// How long a heartbeat response waits for the disk before it is sent anyway.
@@ -48,12 +50,14 @@ impl GroupRpcHandler {
         raft: RaftInstance,
         context: ReplicaContext,
         shared: Arc<ReplicaShared>,
-        profile: Profile,
+        transport: &Transport,
     ) -> Arc<Self> {
+        let profile = transport.identity.profile;
         Arc::new(Self {
             raft,
             context,
             shared,
+            guard: transport.guard.clone(),
             // The leader waits one heartbeat interval for the response. Leave most of it for
             // network latency.
             disk_wait_max: profile.heartbeat() / 4,
@@ -94,6 +98,41 @@ fn append_response(log: &GroupLog, answer: &StreamAppendResult<Types>) -> pb::Ap
         committed: ahead.as_ref().map(wire::log_id_to_proto),
         ..wire::append_response_to_proto(answer)
     }
+}
+
+/// Returns true, and stops the node, if a current leader's log contradicts an entry that this replica
+/// has committed.
+///
+/// Raft rules this out unless a voter has lost data. openraft would overwrite the entry and keep the
+/// state machine that has applied it.
+fn has_diverged(
+    log: &GroupLog,
+    guard: &RollbackGuard,
+    append: &AppendEntriesRequest<Types>,
+) -> bool {
+    let Ok(Some(committed)) = committed(log) else {
+        return false;
+    };
+    let entries = append.entries.iter().map(|entry| entry.log_id);
+    let mut shared = (append.prev_log_id.into_iter().chain(entries))
+        .take_while(|id| id.index <= committed.index);
+    let contradicted = shared.find(|id| {
+        log.entry_id(id.index)
+            .is_some_and(|own| to_log_id(own) != *id)
+    });
+    // A deposed leader may still send entries that never committed.
+    let is_current =
+        || matches!(stored_vote(log), Ok(Some(own)) if append.vote.leader_id >= own.leader_id);
+    let Some(id) = contradicted.filter(|_| is_current()) else {
+        return false;
+    };
+    tracing::error!(
+        group = log.id().0,
+        index = id.index,
+        "the leader lacks an entry that this replica has committed"
+    );
+    guard.set_own_conflict(IdentityConflict::Diverged);
+    true
 }
 
 impl GroupRpcHandler {
@@ -167,6 +206,9 @@ impl InboundHandler for GroupRpcHandler {
             Ok(request) => request,
             Err(error) => return protocol_failure(&error),
         };
+        if has_diverged(&self.context.log, &self.guard, &request) {
+            return stopped_failure(&"the replica's log has diverged");
+        }
         let (prev, vote) = (request.prev_log_id, request.vote);
         let last = request.entries.last().map(|entry| entry.log_id).or(prev);
         let is_empty = request.entries.is_empty();
@@ -199,10 +241,15 @@ impl InboundHandler for GroupRpcHandler {
         &self,
         calls: mpsc::Receiver<pb::AppendRequest>,
     ) -> BoxStream<'static, PeerResponse> {
+        let (own_log, guard) = (self.context.log.clone(), self.guard.clone());
+        let is_acceptable =
+            move |request: &AppendEntriesRequest<Types>| !has_diverged(&own_log, &guard, request);
         // A malformed append ends the session, because accepting later ones would leave a gap.
         let requests = ReceiverStream::new(calls)
             .map(wire::append_from_proto)
-            .take_while(|request| std::future::ready(request.is_ok()))
+            .take_while(move |request| {
+                std::future::ready(request.as_ref().is_ok_and(&is_acceptable))
+            })
             .filter_map(|request| std::future::ready(request.ok()));
         let (shared, log) = (Arc::clone(&self.shared), self.context.log.clone());
         self.raft

@@ -7,6 +7,7 @@ use std::io;
 use std::net::SocketAddr;
 
 use config::ConfigProblem;
+use raft::IdentityConflict;
 
 /// An error from bootstrapping a cluster, joining one or starting a node.
 #[derive(Debug, thiserror::Error)]
@@ -121,18 +122,29 @@ pub enum NodeError {
     /// The node's data lacks writes that a peer has seen the node acknowledge.
     #[error(
         "the data in {dir} was rolled back: it lacks writes that this node has acknowledged, so the \
-         node must not vote with it. Was it restored from a snapshot or a copy? Rebuild the node \
-         from its peers with `antiphon serve --set node.replace_damaged=true`. If most nodes were \
-         rolled back, acknowledged writes may be lost; see \"Node rolled back\" in the runbook"
+         node must not vote with it. Was it restored from a snapshot or a copy? To rebuild the node \
+         from its peers, add `--set node.replace_damaged=true` to its `antiphon serve` command. If \
+         `antiphon status` reports DATA LOSS, see \"Node rolled back\" in the runbook"
     )]
     RolledBack {
         /// The path of the data directory.
         dir: String,
     },
+    /// The node has committed writes that the other nodes lost.
+    #[error(
+        "DATA LOSS: {dir} has acknowledged writes that the other nodes lack, because they elected a \
+         leader with the help of a rolled-back node. This node has stopped to keep those writes; \
+         see \"Node rolled back\" in the runbook"
+    )]
+    Diverged {
+        /// The path of the data directory.
+        dir: String,
+    },
     /// The cluster is connected to another process with this node's ID.
     #[error(
-        "another process is already running as node {node}, and {dir} is a copy of its data \
-         directory. To add a node, run `antiphon join` with an empty directory"
+        "another process is already running as node {node}, so the one with data directory {dir} \
+         must stop. One of the two directories is a copy of the other. To add a node, run \
+         `antiphon join` with an empty directory"
     )]
     DuplicateProcess {
         /// The name of the node.
@@ -171,6 +183,18 @@ pub enum NodeError {
     /// The gRPC services could not be built.
     #[error(transparent)]
     Routes(Box<dyn std::error::Error + Send + Sync>),
+}
+
+impl NodeError {
+    /// Returns the error for a conflict of the node named `node`, whose data directory is `dir`.
+    pub fn from_conflict(conflict: IdentityConflict, node: &str, dir: &str) -> Self {
+        let (node, dir) = (node.to_owned(), dir.to_owned());
+        match conflict {
+            IdentityConflict::RolledBack => Self::RolledBack { dir },
+            IdentityConflict::Diverged => Self::Diverged { dir },
+            IdentityConflict::DuplicateProcess => Self::DuplicateProcess { node, dir },
+        }
+    }
 }
 
 fn list(problems: &[ConfigProblem]) -> String {

@@ -128,6 +128,22 @@ pub fn check_identity(config: &Config, identity: &NodeIdentity) -> Result<(), No
     Ok(())
 }
 
+/// Checks that no earlier run found the data directory to be rolled back or diverged. Does not lock
+/// or change the directory, which need not exist.
+///
+/// # Errors
+/// Returns [`NodeError::RolledBack`], [`NodeError::Diverged`] or a read error.
+pub async fn check_recorded_conflict(config: &Config, env: &Env) -> Result<(), NodeError> {
+    let dir = &config.node.data_dir;
+    let Some(identity) = storage::read_identity_from(&*env.disk, Path::new(dir)).await? else {
+        return Ok(());
+    };
+    match raft::RollbackGuard::recorded_conflict(env, Path::new(dir), &identity).await? {
+        Some(conflict) => Err(NodeError::from_conflict(conflict, &identity.node_name, dir)),
+        None => Ok(()),
+    }
+}
+
 /// Log segments smaller than this many MiB indicate a test or `dev` cluster, which also gets
 /// smaller caches.
 const SMALL_SEGMENT_MIB: u32 = 8;

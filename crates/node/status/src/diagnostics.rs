@@ -12,7 +12,7 @@ use proto_api::v1::{
 };
 
 use super::fault_tolerance::{FaultTolerance, Voter, fault_tolerance};
-use super::identity_conflicts::{self, is_rolled_back};
+use super::identity_conflicts::{self, has_refused_data};
 
 /// Maximum wall clock offset, in milliseconds, before clock skew is reported.
 pub(crate) const CLOCK_OFFSET_MS_MAX: i64 = 500;
@@ -115,7 +115,7 @@ fn voters(
     let voter = |member: &MemberView| {
         let node = nodes.iter().find(|node| node.node == member.node);
         let site = node.map(|node| node.site.clone()).unwrap_or_default();
-        let is_up = |node: &NodeView| node.reachable && !is_rolled_back(node);
+        let is_up = |node: &NodeView| node.reachable && !has_refused_data(node);
         Voter {
             site,
             alive: node.map_or(member.reachable, is_up) && !member.unavailable,
@@ -126,7 +126,7 @@ fn voters(
 }
 
 fn node_problems(node: &NodeView) -> Vec<String> {
-    if is_rolled_back(node) {
+    if has_refused_data(node) {
         return Vec::new();
     }
     if !node.reachable {
@@ -321,7 +321,7 @@ fn next(status: &GetStatusResponse, formed: bool) -> Vec<String> {
     if status
         .nodes
         .iter()
-        .any(|node| !node.reachable && !is_rolled_back(node))
+        .any(|node| !node.reachable && !has_refused_data(node))
     {
         next.push(
             "antiphon status --watch    wait for the unreachable node to return, or start it \

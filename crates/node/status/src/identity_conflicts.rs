@@ -13,6 +13,7 @@ pub(crate) fn to_wire(guard: &RollbackGuard) -> Vec<PeerIdentityConflict> {
         let conflict = match conflict {
             raft::IdentityConflict::RolledBack => IdentityConflict::RolledBack,
             raft::IdentityConflict::DuplicateProcess => IdentityConflict::DuplicateProcess,
+            raft::IdentityConflict::Diverged => IdentityConflict::Diverged,
         };
         PeerIdentityConflict {
             node,
@@ -22,19 +23,27 @@ pub(crate) fn to_wire(guard: &RollbackGuard) -> Vec<PeerIdentityConflict> {
     guard.peer_conflicts().into_iter().map(convert).collect()
 }
 
-/// Marks the nodes that one node's `report` names. A rollback takes precedence.
+/// Marks the nodes that one node's `report` names. A conflict of the data takes precedence.
 pub(crate) fn merge(nodes: &mut [NodeView], report: &NodeStatusResponse) {
     for reported in &report.identity_conflicts {
         let node = nodes.iter_mut().find(|node| node.node_id == reported.node);
-        if let Some(node) = node.filter(|node| !is_rolled_back(node)) {
+        if let Some(node) = node.filter(|node| !has_refused_data(node)) {
             node.identity_conflict = reported.conflict;
         }
     }
 }
 
-/// Returns true if a peer reports that the node's data was rolled back.
-pub(crate) fn is_rolled_back(node: &NodeView) -> bool {
+/// Returns true if a peer reports that the node's data was rolled back or has diverged.
+pub(crate) fn has_refused_data(node: &NodeView) -> bool {
+    is_rolled_back(node) || has_diverged(node)
+}
+
+fn is_rolled_back(node: &NodeView) -> bool {
     node.identity_conflict() == IdentityConflict::RolledBack
+}
+
+fn has_diverged(node: &NodeView) -> bool {
+    node.identity_conflict() == IdentityConflict::Diverged
 }
 
 /// Returns one message for each conflict, preceded by one for the groups that may have lost data.
@@ -55,9 +64,13 @@ pub(crate) fn problems(status: &GetStatusResponse) -> Vec<String> {
                 "node {name} was rolled back: its data lacks writes that it had acknowledged, so \
                  it does not vote"
             )),
+            IdentityConflict::Diverged => Some(format!(
+                "DATA LOSS: node {name} has acknowledged writes that the other nodes lack; it has \
+                 stopped to keep them"
+            )),
             IdentityConflict::DuplicateProcess => Some(format!(
                 "node {name} was started a second time, from a copy of its data directory; the \
-                 cluster refuses the copy"
+                 cluster refuses one of the two processes"
             )),
         }
     });
@@ -66,14 +79,15 @@ pub(crate) fn problems(status: &GetStatusResponse) -> Vec<String> {
 
 /// Returns the commands that repair a rollback. Rebuilding a node needs a quorum.
 pub(crate) fn next_steps(status: &GetStatusResponse) -> Vec<String> {
-    if !groups_with_rolled_back_majority(status).is_empty() {
-        let recover = "antiphon recover    if the current data cannot be put back: stop all nodes \
-                       and run this on one that was not rolled back";
+    if status.nodes.iter().any(has_diverged) || !groups_with_rolled_back_majority(status).is_empty()
+    {
+        let recover = "antiphon recover --config FILE    stop all nodes, compare what each one has, and \
+                       rebuild the cluster from one of them";
         return vec![recover.to_owned()];
     }
     let rebuild = |node: &NodeView| {
         format!(
-            "antiphon serve --set node.replace_damaged=true    run on {} to rebuild it from its peers",
+            "antiphon serve --config FILE --set node.replace_damaged=true    run on {} to rebuild it from its peers",
             node.node
         )
     };

@@ -91,7 +91,7 @@ const IDENTITY_CONFLICT: MetricDesc = MetricDesc {
     name: "antiphon_peer_identity_conflict",
     kind: MetricKind::Gauge,
     help: "1 while this node refuses a process that has the peer's node ID, otherwise absent. The kind \
-     is rolled_back or duplicate_process.",
+     is rolled_back, diverged or duplicate_process.",
     labels: &["peer", "kind"],
 };
 const SPOOL_MESSAGES: MetricDesc = MetricDesc {
@@ -343,6 +343,7 @@ impl MetricsCollector {
             let kind = match conflict {
                 IdentityConflict::RolledBack => "rolled_back",
                 IdentityConflict::DuplicateProcess => "duplicate_process",
+                IdentityConflict::Diverged => "diverged",
             };
             if let Some(peer) = control.nodes.get(&NodeId(peer)) {
                 samples.sample(&[peer.name.as_str(), kind], 1);

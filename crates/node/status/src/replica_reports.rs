@@ -6,7 +6,7 @@
 use proto_api::v1::{GroupView, NodeView};
 use proto_internal::raft::v1::NodeStatusResponse;
 
-use crate::identity_conflicts::is_rolled_back;
+use crate::identity_conflicts::has_refused_data;
 
 /// The lag, in entries, above which a member does not count toward fault tolerance. By default, such
 /// a member needs a snapshot before it can acknowledge a new write.
@@ -31,7 +31,11 @@ pub(crate) fn merge(groups: &mut [GroupView], report: &NodeStatusResponse) {
 /// Returns one message for each voter whose node responds but that cannot help to commit writes.
 /// A rolled-back node is reported separately.
 pub(crate) fn problems(group: &GroupView, nodes: &[NodeView]) -> impl Iterator<Item = String> {
-    let is_reported = |name: &str| nodes.iter().any(|it| it.node == name && is_rolled_back(it));
+    let is_reported = |name: &str| {
+        nodes
+            .iter()
+            .any(|it| it.node == name && has_refused_data(it))
+    };
     let unavailable = group.members.iter().filter(|it| it.voter && it.unavailable);
     let unavailable = unavailable.filter(move |member| !is_reported(&member.node));
     unavailable.map(|member| {

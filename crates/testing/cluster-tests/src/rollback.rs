@@ -252,6 +252,32 @@ async fn rolled_back_majority_is_reported_as_data_loss() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn rollback_without_a_witness_is_reported_as_data_loss_when_the_witness_returns() {
+    let mut cluster = Fixture::new(206).await;
+    cluster.kill(2).await;
+    sleep(WATERMARK_EXCHANGE).await;
+    let copy = cluster.copy(1);
+    cluster.write(0, "ann").await;
+    sleep(WATERMARK_EXCHANGE).await;
+    cluster.kill(0).await;
+    cluster.roll_back(1, &copy).await;
+    cluster.start(1).await;
+    cluster.start(2).await;
+    cluster.write(2, "bob").await;
+
+    cluster.start(0).await;
+    let error = timeout(DETECTION_TIME, cluster.nodes[0].failure()).await;
+    let error = error.expect("the divergence must be detected");
+    assert!(matches!(*error, NodeError::Diverged { .. }), "{error}");
+    let is_lost = |problem: &String| problem.starts_with("DATA LOSS: node sha-n1");
+    cluster
+        .status(2, |it| it.problems.iter().any(is_lost))
+        .await;
+    let recorded = server::check_recorded_conflict(&cluster.configs[0], &cluster.env).await;
+    assert!(matches!(recorded, Err(NodeError::Diverged { .. })));
+}
+
+#[tokio::test(start_paused = true)]
 async fn second_process_on_a_copy_stops_and_leaves_the_original_alone() {
     let cluster = Fixture::new(205).await;
     cluster.restore("/copy", &cluster.copy(1)).await;

@@ -85,6 +85,15 @@ async fn run_checks(config: &Config, env: &Env) -> Vec<PreflightFinding> {
         findings.push(check_port(env, "listen.admin", admin).await);
     }
     findings.push(check_disk(Path::new(&config.node.data_dir)));
+    if let Err(error) = server::check_recorded_conflict(config, env).await {
+        let rebuilds =
+            config.node.replace_damaged && matches!(error, server::NodeError::RolledBack { .. });
+        let verdict = match rebuilds {
+            true => CheckOutcome::Warning,
+            false => CheckOutcome::Failed,
+        };
+        findings.push(PreflightFinding::new("data", verdict, error.to_string()));
+    }
     findings.extend(check_peers(env, config).await);
     findings.push(check_open_files());
     findings

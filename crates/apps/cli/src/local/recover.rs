@@ -4,7 +4,7 @@
 //! nothing without `--accept-data-loss`. The `server` crate performs the recovery.
 
 use platform::real::Threads;
-use server::{RecoverError, RecoveryPlan};
+use server::{NodeError, RecoverError, RecoveryPlan};
 
 use super::settings;
 use crate::args::RecoverArgs;
@@ -19,6 +19,13 @@ pub fn recover(args: &RecoverArgs) -> Result<Exit, CliError> {
     let config = &layered.config;
     let production = server::production(Threads::default())?;
     let env = production.env();
+    let recorded = production.block_on(server::check_recorded_conflict(config, &env));
+    if let Err(NodeError::RolledBack { dir }) = recorded {
+        eprintln!(
+            "warning: the data in {dir} was rolled back and lacks acknowledged writes, even if its \
+             entries are the latest; prefer a node that was not rolled back"
+        );
+    }
     if !args.accept_data_loss {
         let recovery_plan = production.block_on(server::plan_recovery(config, &env));
         show(&recovery_plan.map_err(|error| refused(&error))?);
@@ -34,7 +41,12 @@ pub fn recover(args: &RecoverArgs) -> Result<Exit, CliError> {
     if !config.cluster.join.is_empty() {
         eprintln!("remove cluster.join from the configuration: it lists nodes of the old cluster");
     }
-    eprintln!("next, start this node: antiphon serve");
+    let file = args.node.config.as_ref();
+    let flag = file.map(|file| format!(" --config {}", file.display()));
+    eprintln!(
+        "next, start this node: antiphon serve{}",
+        flag.unwrap_or_default()
+    );
     eprintln!(
         "then, at each other site, with an empty data directory: antiphon join {} --site SITE",
         super::advertised_peer_address(config)
