@@ -156,9 +156,13 @@ impl LeaderHandler {
             let ids = view
                 .map(|view| [view.conversations, view.personal_queue].concat())
                 .unwrap_or_default();
+            let mut conversations = convert::conversation_summaries(state, &ids);
+            for wrap_up in state.agent(&name).iter().flat_map(|found| &found.wrap_ups) {
+                conversations.push(convert::wrap_up_summary(state, &name, wrap_up));
+            }
             Ok(GetAgentResponse {
                 agent: Some(agent),
-                conversations: convert::conversation_summaries(state, &ids),
+                conversations,
                 applied_index: state.meta().applied.0,
             })
         })
