@@ -276,8 +276,8 @@ pub struct Active {
     pub replied: bool,
     /// When the agent started waiting for the customer's next message.
     pub awaiting_customer: Option<CellTime>,
-    /// Milliseconds that the timer for the agent's first reply had run before `since`. Putting the
-    /// conversation on hold pauses the timer but does not reset it.
+    /// Milliseconds that the timer for the agent's first reply had run before `since`. A hold never
+    /// resets the timer, and only an automatic hold pauses it.
     pub first_reply_spent_ms: u64,
     /// Whether the agent was warned that the first reply is due.
     pub first_reply_warned: bool,
@@ -303,8 +303,7 @@ pub struct OnHold {
     /// Milliseconds that the timer for the agent's first reply had run before the conversation was
     /// put on hold.
     pub first_reply_spent_ms: u64,
-    /// Whether the agent had been warned that their first reply is due before the conversation was
-    /// put on hold.
+    /// Whether the agent was warned that their first reply is due.
     pub first_reply_warned: bool,
 }
 

@@ -7,12 +7,13 @@ use mutants::mutant;
 
 use super::agent::Agent;
 use super::command::LeaseState;
-use super::conversation::{Active, Conversation, Exclusivity, Phase};
+use super::conversation::{Active, Conversation, Exclusivity, OnHold, Phase};
 use super::idempotency::IDEMPOTENCY_TTL_MS;
 use super::meta::LeaderRecord;
 use super::state::State;
+use super::transcript::HoldReason;
 use types::ids::{AgentId, CellTime, LogIndex};
-use types::routing_config::{OnAgentLost, QueueConfig, WrapUpMode};
+use types::routing_config::{OnAgentLost, QueueConfig, QueueTimers, WrapUpMode};
 
 /// Maximum number of deadlines that one `Tick` fires.
 pub const TICK_MAX: usize = 256;
@@ -96,6 +97,9 @@ pub(crate) fn first_due(state: &State, conversation: &Conversation) -> Option<(C
                 hold.since.plus_ms(rules.timers.hold_close_ms),
                 Timer::HoldTimeout,
             );
+            if let Some(timer) = FirstReplyTimer::of_hold(hold) {
+                timer.add_to(&mut first, &state.meta.leader, &rules.timers);
+            }
             if rules.on_agent_lost == OnAgentLost::Requeue
                 && let Some(at) = lost_due(state, conversation, rules)
                 && conversation.is_held_awaiting_reply()
@@ -232,16 +236,7 @@ fn add_active(
     let leader = &state.meta.leader;
     let timers = &rules.timers;
     if !active.replied {
-        first.add(
-            first_reply_due(leader, active, timers.first_reply_reclaim_ms),
-            Timer::FirstReplyReclaim,
-        );
-        if !active.first_reply_warned {
-            first.add(
-                first_reply_due(leader, active, timers.first_reply_warn_ms),
-                Timer::FirstReplyWarn,
-            );
-        }
+        FirstReplyTimer::of_active(active).add_to(first, leader, timers);
     }
     if let Some(since) = active.awaiting_customer {
         first.add(
@@ -276,26 +271,59 @@ fn lost_due(state: &State, conversation: &Conversation, rules: &QueueConfig) -> 
     is_lost.then(|| leader.extended_deadline(agent.silent_since, rules.timers.agent_lost_ms))
 }
 
-/// Returns when an agent's first reply in a conversation is due, given a limit of `period_ms`.
-fn first_reply_due(leader: &LeaderRecord, active: &Active, period_ms: u64) -> CellTime {
-    let left_ms = period_ms.saturating_sub(first_reply_carried_ms(leader, active));
-    leader.extended_deadline(active.since, left_ms)
+/// The timer for an agent's first reply, during the conversation's current phase.
+pub(crate) struct FirstReplyTimer {
+    /// When the phase started.
+    since: CellTime,
+    /// How long the timer had run before `since`, in milliseconds.
+    earlier_ms: u64,
+    warned: bool,
 }
 
-/// Returns how long the timer for the agent's first reply has run, excluding time on hold, in
-/// milliseconds.
-pub(crate) fn first_reply_spent_ms(leader: &LeaderRecord, active: &Active, now: CellTime) -> u64 {
-    let since_ms = leader.elapsed_ms(active.since, now);
-    first_reply_carried_ms(leader, active).saturating_add(since_ms)
-}
+impl FirstReplyTimer {
+    pub(crate) fn of_active(active: &Active) -> Self {
+        Self {
+            since: active.since,
+            earlier_ms: active.first_reply_spent_ms,
+            warned: active.first_reply_warned,
+        }
+    }
 
-/// Returns how long the timer for the agent's first reply ran before the conversation was last put
-/// on hold, or 0 if a leader change has since restarted all timers.
-fn first_reply_carried_ms(leader: &LeaderRecord, active: &Active) -> u64 {
-    if leader.full_since > active.since {
-        0
-    } else {
-        active.first_reply_spent_ms
+    /// Returns the timer if it runs during this hold. A hold that staff asked for does not excuse a
+    /// missing first reply. An automatic hold pauses the timer.
+    pub(crate) fn of_hold(hold: &OnHold) -> Option<Self> {
+        (!hold.replied && hold.reason == HoldReason::ByAgent).then_some(Self {
+            since: hold.since,
+            earlier_ms: hold.first_reply_spent_ms,
+            warned: hold.first_reply_warned,
+        })
+    }
+
+    /// Returns how long the timer has run, in milliseconds.
+    pub(crate) fn spent_ms(&self, leader: &LeaderRecord, now: CellTime) -> u64 {
+        let since_ms = leader.elapsed_ms(self.since, now);
+        self.carried_ms(leader).saturating_add(since_ms)
+    }
+
+    /// Returns how long the timer ran in earlier phases, or 0 if a leader change has since restarted
+    /// all timers.
+    fn carried_ms(&self, leader: &LeaderRecord) -> u64 {
+        if leader.full_since > self.since {
+            0
+        } else {
+            self.earlier_ms
+        }
+    }
+
+    fn add_to(&self, first: &mut Earliest, leader: &LeaderRecord, timers: &QueueTimers) {
+        let due = |period_ms: u64| {
+            let left_ms = period_ms.saturating_sub(self.carried_ms(leader));
+            leader.extended_deadline(self.since, left_ms)
+        };
+        first.add(due(timers.first_reply_reclaim_ms), Timer::FirstReplyReclaim);
+        if !self.warned {
+            first.add(due(timers.first_reply_warn_ms), Timer::FirstReplyWarn);
+        }
     }
 }
 

@@ -46,7 +46,7 @@ use super::refusal::Refusal;
 use super::reply::CommandResult;
 use super::state::State;
 use super::transcript::Author;
-use types::ids::{AgentId, ConversationId, LogIndex, RequestId, Session};
+use types::ids::{AgentId, CellTime, ConversationId, LogIndex, RequestId, Session};
 
 /// Maximum size in bytes of a message or internal note.
 pub const BODY_BYTES_MAX: usize = 64 * 1_024;
@@ -212,6 +212,26 @@ pub(crate) fn check_session(
     })
 }
 
+/// Checks the session of an agent who acts on an offer or conversation, as far as this cell can.
+///
+/// Only their own cell knows the session of an agent who signs in elsewhere and has no work here.
+/// Such an agent passes, so the caller must go on to check that the work is theirs.
+pub(crate) fn check_session_if_known(
+    state: &State,
+    agent: &AgentId,
+    session: Session,
+) -> Result<(), Refusal> {
+    let is_foreign = state.agents.get(agent).is_some_and(|record| {
+        record.session.is_none()
+            && (record.session_since == CellTime(0) || record.departed_placement.is_some())
+    });
+    let index = state.indexes.agents.get(agent);
+    if is_foreign && index.is_none_or(|index| index.conversations.is_empty()) {
+        return Ok(());
+    }
+    check_session(state, agent, session)
+}
+
 /// Converts an actor to the author recorded in the transcript.
 pub(crate) fn author_of(actor: &Actor) -> Author {
     match actor {
@@ -260,7 +280,7 @@ pub(crate) fn check_ownership(
             session,
             owner_epoch,
         } => {
-            check_session(state, agent, *session)?;
+            check_session_if_known(state, agent, *session)?;
             if *owner_epoch != conversation.owner_epoch && !mutant!(SkipOwnerEpoch) {
                 return Err(stale(*owner_epoch));
             }

@@ -155,6 +155,14 @@ pub fn test_config() -> RoutingConfig {
     }
 }
 
+/// Gives agents several days for their first reply, so that a long hold outlasts no such timer.
+pub fn relax_first_reply(config: &mut RoutingConfig) {
+    for queue in config.queues.values_mut() {
+        queue.timers.first_reply_warn_ms = 3 * 86_400_000;
+        queue.timers.first_reply_reclaim_ms = 4 * 86_400_000;
+    }
+}
+
 /// A cell under test, with a manual clock, the current log index and the events of the last entry.
 pub struct TestAcd {
     pub cell: Cell,

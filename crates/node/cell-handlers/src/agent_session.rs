@@ -345,7 +345,7 @@ impl AgentSessionStream {
             Ok(Some(mut command)) => {
                 // The event that ends the session may arrive before the result of the logout.
                 self.logging_out |= ends_session(&request);
-                if leader.remote_target_cell(&mut command).is_some() {
+                if leader.needs_home_cell(&mut command) {
                     let leader = leader.clone();
                     let answer = async move { leader.perform(command).await };
                     actions.track(request, answer.boxed());

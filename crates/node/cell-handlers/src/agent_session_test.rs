@@ -90,6 +90,17 @@ async fn transferred_conversation_stays_in_wrap_up_without_later_messages() {
         ..Default::default()
     }));
     until!(ana.next(), AgentResponse::Summary(summary) if summary.state() == ConversationState::WrapUp);
+    let agent = "ana".to_owned();
+    let shown = node.call(GetAgentRequest { agent }).await.expect("found");
+    let listed = shown.conversations.iter();
+    let listed: Vec<_> = listed
+        .map(|one| (&one.conversation_id, one.state()))
+        .collect();
+    assert_eq!(
+        listed,
+        [(&id, ConversationState::WrapUp)],
+        "supervisors see it too"
+    );
     let sent = node
         .call(a_send(&id, "m1", "for bo"))
         .await
@@ -514,4 +525,22 @@ async fn abandoned_conversation_ends_with_an_abandoned_change() {
     };
     assert_eq!(kind(&live), Some(conversation_change::Kind::Abandoned));
     assert_eq!(node.call(read).await.unwrap().items.last(), Some(&live));
+}
+
+#[tokio::test(start_paused = true)]
+async fn note_by_agent_who_is_not_signed_in_is_refused() {
+    let node = TestCell::start().await;
+    let (_ana, id, _) = agent_with_conversation(&node, "ana").await;
+    let request = Some(Action::Note(AddNoteRequest {
+        agent: "bo".into(),
+        session: 7,
+        request_id: "n1".into(),
+        conversation_id: id,
+        owner_epoch: 0,
+        text: "hello".into(),
+    }));
+    let action = Some(AgentSessionRequest { request });
+    let refused = node.call(AgentActionRequest { action }).await;
+    let refused = refused.expect_err("bo has no session");
+    assert_eq!(refused.reason(), ErrorReason::StaleSession);
 }

@@ -1,33 +1,34 @@
 //! Transfers and assignments to a specific agent who logs in to another cell (the agent's home
-//! cell).
+//! cell), and notes by such an agent.
 //!
 //! The agent's home cell is consulted before anything is proposed to the Raft log. A retry of a
 //! request that was already processed skips this check and gets its original result. `router` and
 //! `acd::cross_cell` then deliver the conversation to the agent.
 
 use acd::command::{AgentTarget, Assign, Command, Transfer, TransferTarget};
+use acd::refusal::Refusal as Domain;
 use acd::reply::CommandResult;
 use actors::CellActionError;
 use codec::cell::cross_cell::{agent_target, agent_target_to_wire};
-use proto_api::v1::Refusal;
+use proto_api::v1::{GetAgentRequest, Refusal};
 use proto_internal::raft::v1::{CheckTransferTargetRequest, CheckTransferTargetResponse};
 use requests::errors::{acd_refusal as refused_by_domain, action_error, internal};
-use types::ids::{CellId, ConversationId};
+use types::ids::{AgentId, CellId, ConversationId, Session};
 
 use super::LeaderHandler;
 use super::peer_cells::PeerCall;
 
-/// Timeout for asking an agent's own cell whether the agent can take a conversation, in
-/// milliseconds. It must be well below the clients' four-second timeout.
-const TRANSFER_CHECK_TIMEOUT_MS: u64 = 2_000;
+/// Timeout for a question to an agent's own cell, in milliseconds. It must be well below the
+/// clients' four-second timeout.
+const HOME_CELL_TIMEOUT_MS: u64 = 2_000;
 
 /// Why an action failed.
 #[derive(Debug)]
 pub(crate) enum ActionFailure {
     /// This cell refused the action or did not confirm it.
     Local(CellActionError),
-    /// The target agent's own cell did not confirm that the agent can take the conversation, so
-    /// nothing was proposed to the Raft log.
+    /// The agent's own cell did not confirm their session or that they can take the conversation,
+    /// so nothing was proposed to the Raft log.
     Remote(Refusal),
 }
 
@@ -65,21 +66,65 @@ fn target_agent(command: &mut Command) -> Option<(ConversationId, &mut AgentTarg
 }
 
 impl LeaderHandler {
+    /// Returns true if the command needs a check before it is proposed, and so must go through
+    /// `perform`.
+    pub(super) fn needs_home_cell(&self, command: &mut Command) -> bool {
+        self.remote_target_cell(command).is_some() || self.unverified_session(command).is_some()
+    }
+
+    fn unverified_session(&self, command: &Command) -> Option<(AgentId, Session)> {
+        if !matches!(command, Command::Note(_)) {
+            return None;
+        }
+        let view = self.handle.view();
+        view.with(|cell, _| cell.state().unverified_note_session(command))
+    }
+
+    /// Checks the session of an agent who is not signed in to this cell.
+    async fn verify_session(&self, agent: AgentId, session: Session) -> Result<(), ActionFailure> {
+        let home = self.home_cell(&agent);
+        let mut current = Session(0);
+        if let Some(peers) = self.peers.as_ref().filter(|_| home != self.cell) {
+            let home = PeerCall {
+                timeout_ms: HOME_CELL_TIMEOUT_MS,
+                ..PeerCall::cell(home)
+            };
+            let request = GetAgentRequest {
+                agent: agent.to_string(),
+            };
+            let answer = peers.call(home, request).await;
+            let summary = answer.map_err(ActionFailure::Remote)?.agent;
+            current = Session(summary.map_or(0, |summary| summary.session));
+        }
+        if current == session && current != Session(0) {
+            return Ok(());
+        }
+        let stale = Domain::StaleSession {
+            agent,
+            session,
+            current,
+        };
+        Err(ActionFailure::Remote(refused_by_domain(&stale)))
+    }
+
     /// Returns the cell that the command's target agent logs in to, if it is not this cell.
-    pub(super) fn remote_target_cell(&self, command: &mut Command) -> Option<CellId> {
+    fn remote_target_cell(&self, command: &mut Command) -> Option<CellId> {
         let (_, to) = target_agent(command)?;
         let home = self.home_cell(&to.agent);
         (home != self.cell).then_some(home)
     }
 
     /// Executes a command. If it targets an agent of another cell, first checks with that cell that
-    /// the agent can take the conversation.
+    /// the agent can take the conversation. For a note, first checks the session of its author.
     pub(super) async fn perform(
         &self,
         mut command: Command,
     ) -> Result<CommandResult, ActionFailure> {
         if let Some(home) = self.remote_target_cell(&mut command) {
             self.check_with_home_cell(home, &mut command).await?;
+        }
+        if let Some((agent, session)) = self.unverified_session(&command) {
+            self.verify_session(agent, session).await?;
         }
         self.handle
             .execute(command)
@@ -114,7 +159,7 @@ impl LeaderHandler {
             channel,
         };
         let home = PeerCall {
-            timeout_ms: TRANSFER_CHECK_TIMEOUT_MS,
+            timeout_ms: HOME_CELL_TIMEOUT_MS,
             ..PeerCall::cell(home)
         };
         let answer = peers.call(home, check).await;

@@ -261,3 +261,35 @@ async fn conversation_is_reassigned_when_remote_agent_cell_is_unresponsive() {
         node.kill().await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn remote_agent_adds_note_to_conversation_they_do_not_own() {
+    let env = memory::env(54);
+    let dev = start_with_cell_per_site(&env).await;
+    let client = client_of(&env, &dev.api_addresses());
+    let id = open_conversation(&client).await;
+    let agent = client.agent();
+    let log_in = client::api::LogInRequest {
+        agent: "anna-becker".to_owned(),
+        request_id: "login".to_owned(),
+        device_id: "desk".to_owned(),
+        status: Some(client::api::AgentStatus {
+            ready: false,
+            reason: "training".to_owned(),
+        }),
+        ..Default::default()
+    };
+    let session = agent.log_in(log_in).await.unwrap().session;
+    let note = |session: u64| client::api::AddNoteRequest {
+        agent: "anna-becker".to_owned(),
+        session,
+        conversation_id: id.clone(),
+        request_id: format!("note-{session}"),
+        text: "a regular customer".to_owned(),
+        ..Default::default()
+    };
+    agent.add_note(note(session)).await.unwrap();
+    let stale = agent.add_note(note(session + 1)).await;
+    stale.expect_err("her own cell does not know the session");
+    dev.shutdown().await;
+}

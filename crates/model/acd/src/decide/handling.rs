@@ -13,14 +13,15 @@ use super::cross_cell::request_resume;
 use super::wrap_up::{check_may_finish, finish_detached};
 use super::{
     author_of, cached_result, check_body, check_length, check_not_quarantined, check_ownership,
-    check_session, check_unsealed, clear_missed_offers, find, request, supervisor, wrong_state,
+    check_session, check_session_if_known, check_unsealed, clear_missed_offers, find, request,
+    supervisor, wrong_state,
 };
 use crate::capacity::Load;
-use crate::command::{Actor, CustomerPresence, Note, OwnerAction, Unquarantine};
+use crate::command::{Actor, Command, CustomerPresence, Note, OwnerAction, Unquarantine};
 use crate::conversation::{
     Active, Closed, Conversation, CustomerDisconnect, Ending, OnHold, Phase,
 };
-use crate::deadlines::first_reply_spent_ms;
+use crate::deadlines::FirstReplyTimer;
 use crate::event::{CounterDelta, Event};
 use crate::event_batch::EventBatch;
 use crate::fingerprint::Fingerprint;
@@ -29,7 +30,7 @@ use crate::reply::{CommandResult, Owned};
 use crate::routing_decisions::RoutingMethod;
 use crate::state::State;
 use crate::transcript::{Author, HoldReason, Item, ItemKind, RemarkItem, RequeueReason};
-use types::ids::{AgentId, ChannelId};
+use types::ids::{AgentId, ChannelId, Session};
 
 pub(super) fn presence(
     batch: &mut EventBatch<'_>,
@@ -62,14 +63,38 @@ pub(super) fn presence(
     Ok(CommandResult::Nothing)
 }
 
+/// Returns the remark that an earlier attempt of the same request stored, if any.
+fn original_note<'c>(conversation: &'c Conversation, note: &Note) -> Option<&'c Arc<RemarkItem>> {
+    let author = author_of(&note.author);
+    conversation.remarks.iter().find(|remark| {
+        remark.request_id.as_ref() == Some(&note.request_id) && remark.author == author
+    })
+}
+
+impl State {
+    /// Returns the author and session of a new note if this cell cannot vouch for the session.
+    ///
+    /// Any agent may add a note, including one who is signed in to another cell. The leader must
+    /// have the agent's own cell confirm the returned session before it proposes the command.
+    pub fn unverified_note_session(&self, command: &Command) -> Option<(AgentId, Session)> {
+        let Command::Note(note) = command else {
+            return None;
+        };
+        let Actor::Agent { agent, session, .. } = &note.author else {
+            return None;
+        };
+        let conversation = self.conversation(note.conversation);
+        let is_retry = conversation.is_some_and(|found| original_note(found, note).is_some());
+        let is_known = self.agents.get(agent)?.session.is_some()
+            || self.is_remote_agent_session(agent, *session);
+        (!is_retry && !is_known).then(|| (agent.clone(), *session))
+    }
+}
+
 pub(super) fn note(batch: &mut EventBatch<'_>, note: &Note) -> Result<CommandResult, Refusal> {
     let conversation = find(batch.state, note.conversation)?;
     let author = author_of(&note.author);
-    let is_original = |remark: &&Arc<RemarkItem>| {
-        remark.request_id.as_ref() == Some(&note.request_id) && remark.author == author
-    };
-    let original = conversation.remarks.iter().find(is_original);
-    match original.filter(|_| !mutant!(ForgetRequests)) {
+    match original_note(conversation, note).filter(|_| !mutant!(ForgetRequests)) {
         Some(remark) if remark.body == note.body => return Ok(CommandResult::Nothing),
         Some(_) => {
             return Err(Refusal::RequestIdReused {
@@ -86,7 +111,11 @@ pub(super) fn note(batch: &mut EventBatch<'_>, note: &Note) -> Result<CommandRes
             });
         }
         Actor::Agent { agent, session, .. } => {
-            check_session(batch.state, agent, *session)?;
+            // The leader has checked any other session: see `State::unverified_note_session`.
+            let record = batch.state.agents.get(agent);
+            if record.is_none_or(|record| record.session.is_some()) {
+                check_session(batch.state, agent, *session)?;
+            }
             clear_missed_offers(batch, agent);
         }
         Actor::Bot { .. } => check_ownership(batch.state, conversation, &note.author)?,
@@ -163,7 +192,8 @@ pub(super) fn put_on_hold(
         since: batch.now(),
         reason,
         replied: active.replied,
-        first_reply_spent_ms: first_reply_spent_ms(&batch.state.meta.leader, active, batch.now()),
+        first_reply_spent_ms: FirstReplyTimer::of_active(active)
+            .spent_ms(&batch.state.meta.leader, batch.now()),
         first_reply_warned: active.first_reply_warned,
     };
     batch.set_phase(conversation, Phase::OnHold(hold), conversation.owner_epoch);
@@ -269,7 +299,10 @@ pub(super) fn resume_handling(
         units,
         replied: hold.replied,
         awaiting_customer,
-        first_reply_spent_ms: hold.first_reply_spent_ms,
+        first_reply_spent_ms: FirstReplyTimer::of_hold(hold)
+            .map_or(hold.first_reply_spent_ms, |timer| {
+                timer.spent_ms(&batch.state.meta.leader, batch.now())
+            }),
         first_reply_warned: hold.first_reply_warned,
         silence_warned: false,
         lost_handled: false,
@@ -316,7 +349,7 @@ pub(super) fn finish_wrap_up(
         // Closing already raised the epoch and the owner can no longer change, so checking the
         // session is enough.
         Actor::Agent { agent, session, .. } => {
-            check_session(batch.state, agent, *session)?;
+            check_session_if_known(batch.state, agent, *session)?;
             if *agent != wrap_up.agent {
                 return Err(Refusal::NotOwner {
                     agent: agent.clone(),

@@ -6,8 +6,8 @@
 use mutants::mutant;
 
 use super::{
-    cached_result, check_length, check_not_quarantined, check_session, clear_missed_offers, find,
-    request,
+    cached_result, check_length, check_not_quarantined, check_session_if_known,
+    clear_missed_offers, find, request,
 };
 use crate::agent::{Agent, ChannelBackoff};
 use crate::command::{Accept, Actor, Decline, OfferRef, Tick};
@@ -34,7 +34,7 @@ pub(super) fn shown(
     batch: &mut EventBatch<'_>,
     shown: &OfferRef,
 ) -> Result<CommandResult, Refusal> {
-    check_session(batch.state, &shown.agent, shown.session)?;
+    check_session_if_known(batch.state, &shown.agent, shown.session)?;
     if let Some(conversation) = batch.state.offered(shown.offer)
         && let Phase::Offered(offered) = &conversation.phase
         && let Some(offer) = offered.to_agent(&shown.agent)
@@ -131,7 +131,7 @@ pub(super) fn accept(
     if let Some(done) = cached_response(batch.state, offer_ref, &accept.request_id, hash)? {
         return Ok(done);
     }
-    check_session(batch.state, &offer_ref.agent, offer_ref.session)?;
+    check_session_if_known(batch.state, &offer_ref.agent, offer_ref.session)?;
     let (conversation, offered, offer) = open_offer(batch.state, offer_ref)?;
     check_not_quarantined(conversation)?;
     if accept.owner_epoch != conversation.owner_epoch {
@@ -202,7 +202,7 @@ pub(super) fn decline(
     if let Some(done) = cached_response(batch.state, offer_ref, &decline.request_id, hash)? {
         return Ok(done);
     }
-    check_session(batch.state, &offer_ref.agent, offer_ref.session)?;
+    check_session_if_known(batch.state, &offer_ref.agent, offer_ref.session)?;
     check_length("reason", decline.reason.len(), REASON_BYTES_MAX)?;
     let (conversation, offered, offer) = open_offer(batch.state, offer_ref)?;
     clear_missed_offers(batch, &offer_ref.agent);

@@ -78,10 +78,13 @@ fn fire_timer(batch: &mut EventBatch<'_>, conversation: &Conversation, timer: Ti
         (Timer::FirstReplyWarn, Phase::Active(active)) => {
             warn(batch, conversation, &active.agent, Warning::FirstReply)
         }
+        (Timer::FirstReplyWarn, Phase::OnHold(hold)) => {
+            warn(batch, conversation, &hold.agent, Warning::FirstReply)
+        }
         (Timer::SilenceWarn, Phase::Active(active)) => {
             warn(batch, conversation, &active.agent, Warning::CustomerSilent)
         }
-        (Timer::FirstReplyReclaim, Phase::Active(_)) => {
+        (Timer::FirstReplyReclaim, Phase::Active(_) | Phase::OnHold(_)) => {
             let waiting = Waiting {
                 prefer: None,
                 exclusivity: Exclusivity::No,

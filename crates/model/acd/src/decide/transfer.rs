@@ -9,7 +9,7 @@ use super::intake::{active_queue_rules, check_not_full, check_queue};
 use super::wrap_up::{self, Exit};
 use super::{
     RETRY_MS, author_of, cached_result, check_body, check_length, check_not_quarantined,
-    check_ownership, check_session, clear_missed_offers, find, request, supervisor, wrong_state,
+    check_ownership, clear_missed_offers, find, request, supervisor, wrong_state,
 };
 use crate::agent::{Agent, Shift};
 use crate::capacity::{can_ever_hold, can_take};
@@ -104,8 +104,7 @@ fn check_may_transfer(
         return Err(wrong_state(conversation));
     }
     match by {
-        Actor::Agent { agent, session, .. } => {
-            check_session(batch.state, agent, *session)?;
+        Actor::Agent { agent, .. } => {
             check_ownership(batch.state, conversation, by)?;
             clear_missed_offers(batch, agent);
             Ok(())

@@ -304,13 +304,13 @@ impl State {
     }
 
     pub(super) fn record_warning(&mut self, id: ConversationId, warning: Warning) {
-        if let Some(record) = self.conversations.get_mut(&id.index)
-            && let Phase::Active(active) = &mut record.phase
-        {
-            match warning {
-                Warning::FirstReply => active.first_reply_warned = true,
-                Warning::CustomerSilent => active.silence_warned = true,
-                Warning::OwnerLost => active.lost_handled = true,
+        if let Some(record) = self.conversations.get_mut(&id.index) {
+            match (&mut record.phase, warning) {
+                (Phase::Active(active), Warning::FirstReply) => active.first_reply_warned = true,
+                (Phase::Active(active), Warning::CustomerSilent) => active.silence_warned = true,
+                (Phase::Active(active), Warning::OwnerLost) => active.lost_handled = true,
+                (Phase::OnHold(hold), Warning::FirstReply) => hold.first_reply_warned = true,
+                _ => {}
             }
         }
         self.reschedule_deadline(&crate::event::DeadlineSubject::Conversation(id.index));

@@ -7,12 +7,13 @@ use super::leader_history::LeaderHistory;
 use super::reference;
 use crate::agent::Agent;
 use crate::command::LeaseState;
-use crate::conversation::{Active, Conversation, Exclusivity, Phase};
+use crate::conversation::{Active, Conversation, Exclusivity, OnHold, Phase};
 use crate::deadlines::Timer;
 use crate::idempotency::IDEMPOTENCY_TTL_MS;
 use crate::state::State;
+use crate::transcript::HoldReason;
 use types::ids::CellTime;
-use types::routing_config::{OnAgentLost, QueueTimers, WrapUpMode};
+use types::routing_config::{OnAgentLost, QueueConfig, QueueTimers, WrapUpMode};
 
 /// A running timer, with its start time and due time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -98,17 +99,7 @@ pub(super) fn armed(
                 &mut timers,
             );
         }
-        Phase::OnHold(hold) => {
-            timers.add_fixed(Timer::HoldTimeout, hold.since, rules.timers.hold_close_ms);
-            let should_requeue_when_agent_lost = rules.on_agent_lost == OnAgentLost::Requeue
-                && found.is_held_awaiting_reply()
-                && state.remote_agent_of(found).is_none();
-            let holder = state
-                .agents
-                .get(&hold.agent)
-                .filter(|_| should_requeue_when_agent_lost);
-            add_lost_timer(holder.map(|holder| &**holder), &rules.timers, &mut timers);
-        }
+        Phase::OnHold(hold) => add_hold_timers(state, found, hold, rules, &mut timers),
         Phase::WrapUp(wrap_up) if wrap_up.mode != WrapUpMode::Mandatory => {
             timers.add_fixed(Timer::WrapUpTimeout, wrap_up.since, wrap_up.limit_ms);
         }
@@ -136,18 +127,8 @@ fn add_active_timers(
     timers: &mut TimerCollector<'_>,
 ) {
     if !active.replied {
-        // Time spent before the last hold counts, unless a leader change has fully restarted the
-        // timeouts since.
-        let spent_ms = match timers.leaders.full_since > active.since {
-            true => 0,
-            false => active.first_reply_spent_ms,
-        };
-        let left = |period_ms: u64| period_ms.saturating_sub(spent_ms);
-        let (warn, reclaim) = (periods.first_reply_warn_ms, periods.first_reply_reclaim_ms);
-        timers.add_extendable(Timer::FirstReplyReclaim, active.since, left(reclaim));
-        if !active.first_reply_warned {
-            timers.add_extendable(Timer::FirstReplyWarn, active.since, left(warn));
-        }
+        let earlier = (active.first_reply_spent_ms, active.first_reply_warned);
+        add_first_reply_timers(active.since, earlier, periods, timers);
     }
     if let Some(since) = active.awaiting_customer {
         timers.add_extendable(Timer::SilenceHold, since, periods.customer_idle_hold_ms);
@@ -156,6 +137,48 @@ fn add_active_timers(
         }
     }
     add_lost_timer(owner.filter(|_| !active.lost_handled), periods, timers);
+}
+
+fn add_hold_timers(
+    state: &State,
+    found: &Conversation,
+    hold: &OnHold,
+    rules: &QueueConfig,
+    timers: &mut TimerCollector<'_>,
+) {
+    timers.add_fixed(Timer::HoldTimeout, hold.since, rules.timers.hold_close_ms);
+    let should_requeue_when_agent_lost = rules.on_agent_lost == OnAgentLost::Requeue
+        && found.is_held_awaiting_reply()
+        && state.remote_agent_of(found).is_none();
+    let holder = state
+        .agents
+        .get(&hold.agent)
+        .filter(|_| should_requeue_when_agent_lost);
+    add_lost_timer(holder.map(|holder| &**holder), &rules.timers, timers);
+    if !hold.replied && hold.reason == HoldReason::ByAgent {
+        let earlier = (hold.first_reply_spent_ms, hold.first_reply_warned);
+        add_first_reply_timers(hold.since, earlier, &rules.timers, timers);
+    }
+}
+
+fn add_first_reply_timers(
+    since: CellTime,
+    (spent_ms, warned): (u64, bool),
+    periods: &QueueTimers,
+    timers: &mut TimerCollector<'_>,
+) {
+    // Time spent in earlier phases counts, unless a leader change has fully restarted the timeouts
+    // since.
+    let spent_ms = match timers.leaders.full_since > since {
+        true => 0,
+        false => spent_ms,
+    };
+    let left = |period_ms: u64| period_ms.saturating_sub(spent_ms);
+    let (warn, reclaim) = (periods.first_reply_warn_ms, periods.first_reply_reclaim_ms);
+    timers.add_extendable(Timer::FirstReplyReclaim, since, left(reclaim));
+    if !warned {
+        timers.add_extendable(Timer::FirstReplyWarn, since, left(warn));
+    }
 }
 
 /// Adds the timer for the queue's `on_agent_lost` policy if the agent's client has stopped

@@ -235,7 +235,7 @@ fn later_login_does_not_reset_idle_time() {
 
 #[test]
 fn hold_timeout_does_not_reset_idle_time() {
-    let mut acd = TestAcd::new();
+    let mut acd = TestAcd::with(relax_first_reply);
     acd.log_in("ana");
     let held = acd.open_and_accept("zoe");
     acd.hold(held).unwrap();
@@ -264,7 +264,7 @@ fn closing_held_conversation_resets_idle_time_only_if_agent_closes() {
         (None, false, END),
         (None, true, END),
     ] {
-        let mut acd = TestAcd::new();
+        let mut acd = TestAcd::with(relax_first_reply);
         acd.log_in("ana");
         let began = acd.now_ms;
         let id = acd.open_and_accept("zoe");

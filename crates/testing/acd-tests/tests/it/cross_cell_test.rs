@@ -316,10 +316,7 @@ fn new_login_does_not_release_earlier_reservation() {
         },
         "late",
     );
-    assert!(
-        matches!(late, Err(Refusal::StaleSession { .. })),
-        "{late:?}"
-    );
+    assert!(matches!(late, Err(Refusal::NotOwner { .. })), "{late:?}");
 }
 
 #[test]

@@ -458,7 +458,11 @@ fn held_conversation_awaiting_reply_is_requeued_after_lost_timeout() {
         (OnAgentLost::Hold, false, None),
     ];
     for (policy, answered, next) in cases {
-        let mut acd = with_lost_policy(policy);
+        let mut acd = TestAcd::with(|config| {
+            relax_first_reply(config);
+            let sales = config.queues.get_mut(&queue("sales")).unwrap();
+            sales.on_agent_lost = policy;
+        });
         acd.log_in("ana");
         let held = acd.open_and_accept("zoe");
         if answered {
@@ -514,6 +518,7 @@ fn site_outage_cuts_short_lost_timeout_of_held_conversation() {
 #[test]
 fn agent_who_returns_in_time_keeps_held_conversation() {
     let mut acd = TestAcd::with(|config| {
+        relax_first_reply(config);
         let sales = config.queues.get_mut(&queue("sales")).unwrap();
         sales.timers.agent_lost_ms = 120_000;
         let billing = config.queues.get_mut(&queue("billing")).unwrap();

@@ -35,7 +35,7 @@ fn conversation_is_requeued_after_lost_timeout_when_agents_cell_is_unreachable()
     pair.east.accept(id);
     let refused = pair.east.try_send(id, late, "where were we?");
     assert!(
-        matches!(refused, Err(Refusal::StaleSession { .. })),
+        matches!(refused, Err(Refusal::StaleOwnerEpoch { .. })),
         "{refused:?}"
     );
     assert_eq!(
@@ -121,7 +121,7 @@ fn on_hold(mut pair: CellPair, answered: bool) -> (CellPair, ConversationId) {
 
 #[test]
 fn held_conversation_awaiting_reply_is_requeued_when_agents_cell_is_unreachable() {
-    let (mut pair, id) = on_hold(CellPair::new(), false);
+    let (mut pair, id) = on_hold(CellPair::with(relax_first_reply), false);
     let state = pair.east.state();
     assert!(state.shared_work_with(WEST).is_empty() && state.polls_agents_of(WEST));
     pair.west_unreachable_for(59_999);
@@ -134,6 +134,7 @@ fn held_conversation_awaiting_reply_is_requeued_when_agents_cell_is_unreachable(
 #[test]
 fn hold_persists_while_cell_is_unreachable_if_awaiting_customer_or_by_policy() {
     let keeps = CellPair::with(|config| {
+        relax_first_reply(config);
         for queue in config.queues.values_mut() {
             queue.on_agent_lost = OnAgentLost::Hold;
         }

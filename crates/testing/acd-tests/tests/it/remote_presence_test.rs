@@ -94,7 +94,7 @@ fn held_work_is_requeued_if_lost_remote_agent_is_full_or_gone() {
 /// Returns a conversation that ana in the west cell has put on hold. The last message is hers if
 /// `answered` is true, and the customer's otherwise.
 fn held_by_ana(answered: bool) -> (CellPair, ConversationId) {
-    let mut pair = CellPair::new();
+    let mut pair = CellPair::with(relax_first_reply);
     pair.west.log_in("ana");
     let id = pair.active("ann");
     if answered {

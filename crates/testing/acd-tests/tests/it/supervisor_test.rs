@@ -470,7 +470,7 @@ fn supervisor_actions_are_idempotent_and_reject_reused_ids() {
 
 #[test]
 fn supervisors_have_separate_idempotency_quota() {
-    let mut acd = TestAcd::new();
+    let mut acd = TestAcd::with(relax_first_reply);
     acd.log_in("ana");
     let id = acd.open_and_accept("zoe");
     for _ in 0..REQUESTS_MAX / 2 {

@@ -87,7 +87,7 @@ fn customer_message_resets_idle_timer() {
 
 #[test]
 fn a_conversation_on_hold_for_a_day_is_closed() {
-    let mut acd = TestAcd::new();
+    let mut acd = TestAcd::with(relax_first_reply);
     acd.log_in("ana");
     let id = acd.open_and_accept("zoe");
     acd.hold(id).unwrap();
@@ -336,6 +336,27 @@ fn first_reply_is_still_due_after_hold() {
 }
 
 #[test]
+fn first_reply_timer_keeps_running_on_hold() {
+    for replied in [false, true] {
+        let mut acd = TestAcd::new();
+        acd.log_in("ana");
+        let id = acd.open_and_accept("zoe");
+        if replied {
+            acd.agent_sends(id, "one moment");
+        }
+        acd.wait_ms(10_000);
+        acd.hold(id).unwrap();
+        acd.not_ready("ana");
+        acd.wait_ms(50_000);
+        assert_eq!(warned(&acd, Warning::FirstReply), !replied);
+        acd.wait_ms(59_999);
+        assert!(matches!(acd.phase(id), Phase::OnHold(_)));
+        acd.wait_ms(1);
+        assert_eq!(matches!(acd.phase(id), Phase::Queued(_)), !replied);
+    }
+}
+
+#[test]
 fn repeated_holds_do_not_reset_first_reply_timer() {
     let mut acd = TestAcd::new();
     acd.log_in("ana");
@@ -344,11 +365,11 @@ fn repeated_holds_do_not_reset_first_reply_timer() {
         Phase::Active(active) => active.first_reply_warned,
         other => panic!("expected an active conversation, but the phase is {other:?}"),
     };
-    // Four one-hour holds, each after 25 s of activity, use up 100 s of the first-reply timeout.
+    // Four holds of 15 s, each after 10 s of activity, use up 100 s of the first-reply timeout.
     for spent_s in [25, 50, 75, 100] {
-        acd.wait_ms(25_000);
+        acd.wait_ms(10_000);
         acd.hold(id).unwrap();
-        acd.wait_ms(3_600_000);
+        acd.wait_ms(15_000);
         acd.resume(id).unwrap();
         assert_eq!(warned(&acd), spent_s >= 60, "after {spent_s} s");
     }
@@ -374,9 +395,9 @@ fn leader_change_restarts_first_reply_timer_despite_holds() {
         if stored_after {
             acd.wait_ms(30_000);
             acd.hold(id).unwrap();
-            acd.wait_ms(500_000);
+            acd.wait_ms(50_000);
             acd.resume(id).unwrap();
-            acd.wait_ms(89_999);
+            acd.wait_ms(39_999);
         } else {
             acd.wait_ms(119_999);
         }

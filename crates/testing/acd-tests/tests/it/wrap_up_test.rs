@@ -11,6 +11,7 @@ use types::routing_config::*;
 
 /// Makes wrap-up mandatory in `sales`, and lets Ana take one conversation at a time.
 fn mandatory(config: &mut RoutingConfig) {
+    relax_first_reply(config);
     config.queues.get_mut(&queue("sales")).unwrap().wrap_up = WrapUpMode::Mandatory;
     config.agents.get_mut(&agent("ana")).unwrap().capacity = 25;
 }
@@ -201,4 +202,30 @@ fn transfer_from_hold_counts_as_handled() {
     acd.hold(id).unwrap();
     leave(&mut acd, id, Exit::ToAgent);
     assert_eq!((acd.used_units("ana"), handled(&acd)), (0, 1));
+}
+
+#[test]
+fn remote_agent_keeps_their_session_after_transfer() {
+    let mut pair = CellPair::with(mandatory);
+    pair.west.log_in("ana");
+    let id = pair.active("zoe");
+    let author = pair.east.owner_actor(id);
+    leave(&mut pair.east, id, Exit::ToQueue);
+    pair.exchange();
+    let late = pair.east.try_send(id, author.clone(), "late");
+    assert!(
+        matches!(late, Err(Refusal::StaleOwnerEpoch { .. })),
+        "{late:?}"
+    );
+    let note = Command::Note(Note {
+        conversation: id,
+        request_id: pair.east.next_request_id(),
+        author,
+        body: Body::plaintext("asked for a refund"),
+    });
+    let unverified = pair.east.state().unverified_note_session(&note);
+    assert_eq!(unverified, Some((agent("ana"), pair.west.session("ana"))));
+    pair.east.submit(note.clone()).unwrap();
+    let retry = pair.east.state().unverified_note_session(&note);
+    assert_eq!(retry, None, "a retry gets the original result");
 }
