@@ -53,6 +53,7 @@ impl Fixture {
             config.node.name = node.identity().node_name.clone();
             config.listen.peer = node.addresses().peer;
             config.listen.api = node.addresses().api;
+            config.listen.admin = node.addresses().admin.unwrap().to_string();
             config
         };
         let configs = nodes.iter().enumerate().map(config_of).collect();
@@ -286,6 +287,7 @@ async fn second_process_on_a_copy_stops_and_leaves_the_original_alone() {
     config.node.replace_damaged = true;
     config.listen.peer.set_port(0);
     config.listen.api.set_port(0);
+    config.listen.admin = String::new();
     let applied = cluster.nodes[0].control().latest().applied;
     let second = cluster.run(&config).await.unwrap();
     let error = refusal(&second).await;
