@@ -382,7 +382,7 @@ mod tests {
     #[test]
     fn simulation_reference_in_production_code_is_reported() {
         for code in [
-            "fn sync(is_synthetic: bool) {}\n",
+            "fn sync(is_simulated: bool) {}\n",
             "const IN_SIMULATION: bool = true;\n",
             "#[cfg(feature = \"simulated\")]\nfn a() {}\n",
             "fn a() -> bool { cfg!(feature = \"sim\") }\n",
