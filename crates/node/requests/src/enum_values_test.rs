@@ -11,7 +11,6 @@ const SERVER_CODE: [&str; 3] = ["node", "apps/api", "apps/server"];
 
 /// Appends the Rust source under `path`, except for tests and the table of gRPC codes, which lists
 /// every error reason.
-#[expect(clippy::disallowed_methods, reason = "reads the repository's sources")]
 fn read_sources(path: &Path, sources: &mut String) {
     let name = path.file_name().unwrap().to_str().unwrap();
     if let Ok(entries) = std::fs::read_dir(path) {

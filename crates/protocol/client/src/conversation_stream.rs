@@ -41,6 +41,7 @@ pub(crate) struct StreamStart {
 
 /// An event on a conversation stream.
 #[derive(Clone, Debug, PartialEq)]
+#[allow(clippy::large_enum_variant, reason = "events are short-lived")]
 pub enum ConversationEvent {
     /// The next transcript item.
     Item(api::TranscriptItem),
