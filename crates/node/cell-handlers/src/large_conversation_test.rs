@@ -33,7 +33,7 @@ async fn large_conversation(node: &TestCell) -> (String, TestAgent, u64) {
             text: text.clone(),
             ..Default::default()
         }));
-        until!(ana.next(), AgentResponse::Note(note) => note);
+        until!(ana.next(), AgentResponse::Note(_));
     }
     let mut last = 0;
     for n in 0..MESSAGES {
