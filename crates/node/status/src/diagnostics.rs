@@ -201,6 +201,7 @@ fn site_count_problem(nodes: &[NodeView]) -> Option<String> {
     }
     let names = sites.join(", ");
     Some(match sites.len() {
+        0 => "the cluster is still forming".to_owned(),
         2 => format!(
             "the cluster has only two sites ({names}) and cannot survive the loss of either; add a third site"
         ),

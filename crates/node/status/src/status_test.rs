@@ -163,6 +163,13 @@ fn healthy_cluster_has_no_problems_or_suggestions() {
 }
 
 #[test]
+fn cluster_without_nodes_is_reported_as_forming() {
+    let mut status = GetStatusResponse::default();
+    diagnose(&mut status);
+    assert_eq!(status.problems[0], "the cluster is still forming");
+}
+
+#[test]
 fn one_lost_node_degrades_the_cluster_and_two_take_it_down() {
     let mut status = three_node_status([true, false, true]);
     diagnose(&mut status);
