@@ -23,7 +23,14 @@ fn main() -> Result<(), Box<dyn Error>> {
     std::fs::write(&path, prost::Message::encode_to_vec(&descriptors))?;
     // The `grpc` crate's build script generates the services from this file.
     println!("cargo::metadata=descriptors={}", path.display());
+    // The imported option definitions need no Rust types.
+    let mut descriptors = descriptors;
+    descriptors
+        .file
+        .retain(|file| file.package() != "google.protobuf");
     prost_build::Config::new()
+        .boxed(".antiphon.raft.v1.ForwardCall.principal")
+        .boxed(".antiphon.raft.v1.ForwardStreamRequest.principal")
         .bytes(["."])
         .extern_path(".antiphon.api.v1", "::proto_api::v1")
         .compile_fds(descriptors)?;

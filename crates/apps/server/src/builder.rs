@@ -45,6 +45,7 @@ use ports::Group;
 use raft::{Directory, GroupHandle, GroupSpec, Host, Member, Profile, RollbackGuard};
 use requests::methods::MethodTable;
 use requests::metrics::RpcMetrics;
+use service_kit::{ServiceContext, Store, Vault};
 use spool::{Spool, SpoolDeps};
 use status::cluster::{ClusterView, NodeRealtimeStats};
 use status::metrics::{MetricsCollector, NodeLabels};
@@ -62,6 +63,7 @@ use types::ids::{NodeId, SiteId};
 use verify::live::{LocalVerification, VerifyJobs, VerifySources};
 
 use crate::drain;
+use crate::services::Services;
 use crate::start::{BoundListeners, NodeStorage, RunningNode};
 
 /// The local control group replica, the Raft host that runs it, and watches on its state.
@@ -196,6 +198,8 @@ pub(crate) struct NodeDeps {
     pub(crate) isolation: NetworkIsolation,
     /// The external intake hook that routes new conversations, if one is configured.
     pub(crate) hook: Option<Arc<IntakeHookClient>>,
+    /// True if the node accepts the well-known credentials of `antiphon dev`.
+    pub(crate) dev_credentials: bool,
 }
 
 fn is_current(control: GroupHandle<ControlMachine>) -> IsCurrent {
@@ -399,6 +403,28 @@ fn serve_peers(
     Server::start(listener, callers, limits, &env.random)
 }
 
+/// Returns the facilities that the node provides to the service crates.
+fn service_context(
+    env: &Env,
+    (storage, deps): (&NodeStorage, &NodeDeps),
+    (_control, _inner): (&ControlPlane, &NodeServices),
+    stop: &CancellationToken,
+) -> ServiceContext {
+    let (keyring, config) = (storage.keyring.clone(), deps.live.subscribe());
+    let store = Store::new(record_store::placeholder(), keyring.clone(), config.clone());
+    ServiceContext {
+        env: env.clone(),
+        vault: Vault::new(env.clone(), store.clone(), keyring.clone()),
+        store,
+        keyring,
+        cluster_id: storage.identity.cluster_id.clone(),
+        node_name: storage.identity.node_name.clone(),
+        data_dir: storage.dir.clone(),
+        config,
+        stop: stop.clone(),
+    }
+}
+
 /// The client-facing API server and the components that it shares with the rest of the node.
 struct ClientServices {
     cluster: Arc<ClusterView>,
@@ -412,6 +438,7 @@ async fn serve_clients(
     (config, env): (&Config, &Env),
     listener: Box<dyn Listener>,
     (storage, control, services): (&NodeStorage, &ControlPlane, &NodeServices),
+    features: &Services,
 ) -> Result<ClientServices, NodeError> {
     let (cells, forwarder) = (services.cells.clone(), services.forwarder.clone());
     let known = (control.state.clone(), control.routing_config.clone());
@@ -457,7 +484,7 @@ async fn serve_clients(
         metrics: Some(rpc.clone()),
         routes: api::routes(
             &edge,
-            &method_table(&edge),
+            &method_table(&edge, features),
             &health,
             &config.cors.allowed_origins,
         )
@@ -524,8 +551,15 @@ pub(crate) async fn build_node(
     let inner = services(env, &storage, &control, stop.token(), node_info)?;
     let peer_port = (listeners.peer, &listeners.advertised);
     let peer = serve_peers(env, peer_port, &control, &inner);
-    let client_services =
-        serve_clients((config, env), listeners.api, (&storage, &control, &inner)).await?;
+    let context = service_context(env, (&storage, &deps), (&control, &inner), stop.token());
+    let features = crate::services::start(&context, deps.dev_credentials).await?;
+    let client_services = serve_clients(
+        (config, env),
+        listeners.api,
+        (&storage, &control, &inner),
+        &features,
+    )
+    .await?;
     let readiness_state = ReadinessState::default();
     let probe = control.quorum_probe(&inner.cells);
     let admin = serve_admin(
@@ -732,8 +766,9 @@ fn connection_limits(config: &Config) -> RuntimeLimits {
 }
 
 /// Returns every unary RPC that clients can call.
-fn method_table(edge: &Edge) -> MethodTable {
+fn method_table(edge: &Edge, features: &Services) -> MethodTable {
     let mut methods = edge.method_table();
+    methods.extend(&features.methods);
     methods.add_routed(&control_plane::handler::HANDLERS);
     methods.add_routed(&node_admin::HANDLERS);
     methods

@@ -16,6 +16,7 @@ mod builder;
 pub mod dev;
 mod drain;
 mod introspect;
+mod services;
 mod start;
 
 pub use api::edge::check_routing_config_offline;

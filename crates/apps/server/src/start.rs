@@ -189,6 +189,7 @@ pub(crate) struct NodeStorage {
     pub(crate) dir: PathBuf,
     pub(crate) data: DataDir,
     pub(crate) identity: NodeIdentity,
+    pub(crate) keyring: keyring::Keyring,
     pub(crate) seeds: Vec<NodeView>,
     pub(crate) wal: Wal,
     pub(crate) snapshots: SnapshotStore,
@@ -248,6 +249,7 @@ pub(crate) async fn run_with_archive_options(
         hook: IntakeHookClient::new(&config.intake, &env).await?,
         live: LiveConfig::new(layered, process.settings),
         logs: process.logs,
+        dev_credentials: false,
         started: Instant::now(),
         isolation,
     };
@@ -410,6 +412,7 @@ async fn open(
     let archive = archive::open(env, &dir, archive_options).await?;
     let spool_store = Arc::new(SpoolStore::open(env, &dir).await?);
     Ok(NodeStorage {
+        keyring: bootstrap::cluster_key::load(env, &dir).await?,
         dir,
         data,
         identity,

@@ -65,6 +65,92 @@ crate::keys::declare! {
         advertise_peer: String = String::new();
     }
 
+    /// TLS for clients and between nodes.
+    tls: TlsConfig {
+        /// How the API port is encrypted. `files` uses `cert_file` and `key_file`. `cluster` uses a
+        /// certificate from the cluster's CA. `proxy` serves plain text to a proxy that terminates
+        /// TLS. `auto` selects `files` if `cert_file` is set, and otherwise plain text, which is
+        /// allowed only on a loopback address.
+        api: String = "auto".to_owned(), one_of(&["auto", "files", "cluster", "proxy"]);
+        /// A PEM file with the API port's certificate chain. The node reloads it when it changes.
+        cert_file: String = String::new();
+        /// A PEM file with the private key for `cert_file`.
+        key_file: String = String::new();
+        /// The lifetime of the certificates that the cluster's CA issues, in days.
+        certificate_days: u32 = 30, range(1, 365);
+    }
+
+    /// Reverse proxies and load balancers in front of the API port.
+    proxy: ProxyConfig {
+        /// The addresses or networks of the proxies, for example `["10.0.0.0/8"]`. The
+        /// `X-Forwarded-For` header is ignored in requests from any other address.
+        trusted: Vec<String> = Vec::new();
+    }
+
+    /// Request rate limits, which each node enforces separately. 0 disables a limit.
+    rate_limit: RateLimitConfig {
+        /// Requests per second from one IP address that carry no staff token or API key.
+        per_address: u32 = 100, range(0, 1_000_000);
+        /// Requests per second with one visitor's token.
+        per_visitor: u32 = 20, range(0, 1_000_000);
+        /// Requests per second by one staff user.
+        per_user: u32 = 200, range(0, 1_000_000);
+        /// Requests per second with one API key.
+        per_api_key: u32 = 2_000, range(0, 1_000_000);
+    }
+
+    /// The lifetime of tokens.
+    auth: AuthConfig {
+        /// How many hours a staff user stays signed in.
+        session_hours: u32 = 12, range(1, 720);
+        /// How many days an anonymous visitor's token is valid unless it is renewed.
+        visitor_days: u32 = 30, range(1, 365);
+    }
+
+    /// Single sign-on with OpenID Connect. Set the same values on every node.
+    oidc: OidcConfig {
+        /// The provider's issuer URL, for example `https://login.example.com`. If empty, single
+        /// sign-on is disabled.
+        issuer: String = String::new();
+        /// The client ID that is registered with the provider. If the client has a secret, store it
+        /// with `antiphon secret set oidc-client-secret`.
+        client_id: String = String::new();
+        /// A PEM file of CA certificates for verifying the provider. If empty, the system's CA
+        /// certificates are used.
+        ca_file: String = String::new();
+        /// The provider's groups whose members are admins.
+        admin_groups: Vec<String> = Vec::new();
+        /// The provider's groups whose members are supervisors.
+        supervisor_groups: Vec<String> = Vec::new();
+        /// The provider's groups whose members are agents.
+        agent_groups: Vec<String> = Vec::new();
+    }
+
+    /// The record store, which holds users, webhooks, the audit log and other business data.
+    records: RecordsConfig {
+        /// The quota of each cell in MiB. Records are held in memory. Set the same value on every
+        /// node.
+        cell_quota_mib: u32 = 2_048, range(1, 65_536), live();
+        /// The quota of the control group in MiB.
+        control_quota_mib: u32 = 128, range(1, 4_096), live();
+    }
+
+    /// The audit log.
+    audit: AuditConfig {
+        /// How many days new audit entries are retained.
+        retention_days: u32 = 90, range(1, 3_650), live();
+    }
+
+    /// Webhook delivery.
+    webhooks: WebhooksConfig {
+        /// The private or loopback networks that webhooks may call, for example
+        /// `["10.1.0.0/16"]`. By default, only public addresses are allowed.
+        allowed_networks: Vec<String> = Vec::new();
+        /// A PEM file of CA certificates for verifying HTTPS endpoints. If empty, the system's CA
+        /// certificates are used.
+        ca_file: String = String::new();
+    }
+
     /// Browser access to the API.
     cors: CorsConfig {
         /// The browser origins that may call the API, exactly as browsers send them, for example

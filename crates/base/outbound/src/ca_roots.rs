@@ -8,9 +8,7 @@ use std::io;
 use std::path::Path;
 
 use bytes::Bytes;
-use tonic::transport::Certificate;
 
-use super::ExternalService;
 use platform::{CreateMode, DiskQueue, Env, OpenFileOptions};
 
 /// System CA bundle locations for Debian and Alpine, Fedora, SUSE, and the BSDs, in that order.
@@ -25,25 +23,24 @@ const FILE_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// The marker that starts a PEM certificate.
 const PEM_CERTIFICATE_HEADER: &[u8] = b"-----BEGIN CERTIFICATE-----";
 
-/// Reads the service's configured CA file, or the first system bundle that exists if none is
-/// configured.
-pub(super) async fn read(service: &ExternalService<'_>, env: &Env) -> io::Result<Certificate> {
-    let named = service.ca_file;
+/// Reads the PEM file `named`, or the first system bundle that exists if the name is empty. `key`
+/// is the configuration key that names the file.
+pub(super) async fn read(env: &Env, (key, named): (&str, &str)) -> io::Result<Bytes> {
     let one = [named];
     let candidates: &[&str] = match named.is_empty() {
         true => &SYSTEM_CA_BUNDLES,
         false => &one,
     };
     let failed = |why: &str| {
-        let (key, files) = (service.key, candidates.join(", "));
+        let files = candidates.join(", ");
         io::Error::other(format!(
-            "cannot read the CA certificates for {key} from {files}: {why}; set {key}_ca_file to \
+            "cannot read the CA certificates from {files}: {why}; set {key} to \
              a PEM file containing the CA that signed the service's certificate"
         ))
     };
     for file in candidates {
         match read_file(env, Path::new(file)).await {
-            Ok(pem) if contains_certificate(&pem) => return Ok(Certificate::from_pem(pem)),
+            Ok(pem) if contains_certificate(&pem) => return Ok(pem),
             Ok(_) => return Err(failed("the file contains no PEM certificate")),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(failed(&error.to_string())),

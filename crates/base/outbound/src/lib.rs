@@ -1,10 +1,11 @@
-//! Outbound gRPC connections to services outside the cluster.
+//! Outbound gRPC and HTTP connections to services outside the cluster.
 //!
 //! Connections are opened lazily through the node's network abstraction. With TLS, the server's
 //! certificate must be signed by a trusted CA. The trace exporter and the intake hook use
 //! these connections.
 
 mod ca_roots;
+pub mod http;
 
 use std::io;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
 use tonic::Status;
-use tonic::transport::{Channel, ClientTlsConfig, Endpoint, Uri};
+use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Uri};
 
 use platform::{Env, Network};
 
@@ -52,9 +53,11 @@ impl ExternalService<'_> {
                 let host = endpoint.uri().host().unwrap_or_default();
                 // An IPv6 address has brackets in a URI but not in a certificate.
                 let host = host.trim_matches(['[', ']']).to_owned();
+                let key = format!("{}_ca_file", self.key);
+                let roots = ca_roots::read(env, (&key, self.ca_file)).await?;
                 let tls = ClientTlsConfig::new()
                     .domain_name(host)
-                    .ca_certificate(ca_roots::read(self, env).await?);
+                    .ca_certificate(Certificate::from_pem(roots));
                 endpoint.tls_config(tls).map_err(io::Error::other)?
             }
             false => endpoint,

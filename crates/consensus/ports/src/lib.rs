@@ -12,6 +12,8 @@ mod archive;
 mod forward;
 mod group;
 mod hook;
+mod record_store;
+mod security;
 mod state_machine;
 
 pub use archive::{
@@ -27,6 +29,8 @@ pub use group::{
     TransferLeadershipError,
 };
 pub use hook::IntakeHook;
+pub use record_store::{RecordReplica, RecordStore};
+pub use security::{AuditEvent, AuditLog, Authenticator, Caller};
 pub use state_machine::{
     Halt, HaltRemedy, HaltRequest, LogChain, LogPosition, RestoreError, SnapshotView, StateMachine,
 };

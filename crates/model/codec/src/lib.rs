@@ -14,6 +14,7 @@ pub mod cell;
 pub mod control;
 pub mod error;
 mod ids;
+pub mod records;
 pub mod routing_config;
 pub mod routing_toml;
 pub mod snapshot;

@@ -9,6 +9,7 @@
 //! configuration even if it restarts partway through; `control_plane::reconcile` proposes the
 //! commands.
 
+pub mod cluster_key;
 mod error;
 pub mod join;
 pub mod probe;

@@ -81,6 +81,33 @@ pub fn field_invalid(field: &str, problem: impl std::fmt::Display) -> Refusal {
         .with("problem", problem)
 }
 
+/// Returns `UNAUTHENTICATED` for a missing or invalid credential. `message` must not quote it.
+pub fn unauthenticated(message: impl Into<String>) -> Refusal {
+    refusal(ErrorReason::Unauthenticated, message)
+}
+
+/// Returns `PERMISSION_DENIED` for a valid credential that does not allow the call.
+pub fn permission_denied(message: impl Into<String>) -> Refusal {
+    refusal(ErrorReason::PermissionDenied, message)
+}
+
+/// Returns `NOT_FOUND` for the resource of type `kind`, such as `user`, with this ID.
+pub fn not_found(kind: &str, id: &str) -> Refusal {
+    refusal(ErrorReason::NotFound, format!("{kind} {id} does not exist"))
+        .with("kind", kind)
+        .with("id", id)
+}
+
+/// Returns `ALREADY_EXISTS` for the resource of type `kind`, such as `user`, with this ID.
+pub fn already_exists(kind: &str, id: &str) -> Refusal {
+    refusal(
+        ErrorReason::AlreadyExists,
+        format!("{kind} {id} already exists"),
+    )
+    .with("kind", kind)
+    .with("id", id)
+}
+
 /// Returns `MESSAGE_EMPTY` for a message without visible text.
 pub fn message_empty() -> Refusal {
     refusal(

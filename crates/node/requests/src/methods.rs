@@ -13,7 +13,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use ports::CallResult;
 use prost::bytes::Bytes;
-use proto_api::rpc::{Rpc, encode};
+use proto_api::rpc::{Rpc, Schema, encode};
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use types::ids::{CellId, ConversationId};
@@ -184,9 +184,31 @@ pub struct Method {
 
 /// Every unary RPC that clients can call, by gRPC path. Adding a path twice panics.
 #[derive(Clone, Default)]
-pub struct MethodTable(BTreeMap<&'static str, Method>);
+pub struct MethodTable {
+    methods: BTreeMap<&'static str, Method>,
+    /// The schemas of the services, without that of the engine's own API.
+    schemas: Vec<&'static Schema>,
+}
 
 impl MethodTable {
+    /// Publishes a service's schema, which holds the access rules of its RPCs.
+    pub fn add_schema(&mut self, schema: &'static Schema) {
+        self.schemas.push(schema);
+    }
+
+    /// Adds the methods and the schemas of another table.
+    pub fn extend(&mut self, other: &Self) {
+        self.schemas.extend(&other.schemas);
+        for method in other.iter() {
+            self.insert(method.path, method.read_only, method.dispatch.clone());
+        }
+    }
+
+    /// Returns the schema of every public package, starting with `antiphon.api.v1`.
+    pub fn schemas(&self) -> impl Iterator<Item = &'static Schema> + '_ {
+        std::iter::once(&proto_api::v1::SCHEMA).chain(self.schemas.iter().copied())
+    }
+
     /// Adds all methods of `handlers`, to run on the edge with `context`.
     pub fn add_local<C: Send + Sync + 'static>(&mut self, handlers: Handlers<C>, context: C) {
         let bound = Arc::new((handlers, context));
@@ -205,7 +227,7 @@ impl MethodTable {
     }
 
     fn insert(&mut self, path: &'static str, read_only: bool, dispatch: Dispatch) {
-        let previous = self.0.insert(
+        let previous = self.methods.insert(
             path,
             Method {
                 path,
@@ -218,12 +240,12 @@ impl MethodTable {
 
     /// Returns the method with this gRPC path.
     pub fn get(&self, path: &str) -> Option<&Method> {
-        self.0.get(path)
+        self.methods.get(path)
     }
 
     /// Returns all methods, ordered by path.
     pub fn iter(&self) -> impl Iterator<Item = &Method> {
-        self.0.values()
+        self.methods.values()
     }
 }
 

@@ -41,6 +41,8 @@ pub(crate) struct ClientCore {
     pub(crate) spooled_messages: Arc<SpooledMessages>,
     /// The trace context attached to every request, if the caller set one.
     trace: Option<TraceParent>,
+    /// The `authorization` header attached to every request, if the caller set a token.
+    authorization: Option<MetadataValue<Ascii>>,
     /// The endpoint that each call tries first, if there is a preference.
     preferred_endpoint: Option<String>,
 }
@@ -108,6 +110,7 @@ impl ClientCore {
             spooled_openings: Arc::default(),
             spooled_messages: Arc::default(),
             trace: None,
+            authorization: None,
             preferred_endpoint: None,
         })
     }
@@ -122,6 +125,17 @@ impl ClientCore {
         })
     }
 
+    /// Returns a copy that shares the connections and attaches `token` to every request.
+    pub(crate) fn with_token(&self, token: &str) -> Result<Self, CallError> {
+        let invalid = |_| CallError::local(CallErrorKind::Internal, "the token is not ASCII text");
+        let mut value: MetadataValue<Ascii> = format!("Bearer {token}").parse().map_err(invalid)?;
+        value.set_sensitive(true);
+        Ok(Self {
+            authorization: Some(value),
+            ..self.clone()
+        })
+    }
+
     /// Returns a copy that shares the connections and tries `address` first, unless that endpoint
     /// has failed.
     pub(crate) fn with_preferred_endpoint(&self, address: String) -> Self {
@@ -131,11 +145,16 @@ impl ClientCore {
         }
     }
 
-    /// Wraps a message or message stream in a request, adding the trace header if there is one.
+    /// Wraps a message or message stream in a request, with the token and the trace header.
     pub(crate) fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         if let Some(trace) = &self.trace {
             request.metadata_mut().insert(TRACEPARENT, trace.clone());
+        }
+        if let Some(value) = &self.authorization {
+            request
+                .metadata_mut()
+                .insert("authorization", value.clone());
         }
         request
     }

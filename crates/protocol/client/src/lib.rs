@@ -144,6 +144,21 @@ impl Client {
         })
     }
 
+    /// Returns a client that authenticates with `token`: an API key, a staff token or a visitor
+    /// token. It shares connections with this client, and its clones and handles inherit the token.
+    pub fn with_token(&self, token: &str) -> Result<Self, CallError> {
+        let core = self.core.with_token(token)?;
+        Ok(Self {
+            core: Arc::new(core),
+        })
+    }
+
+    /// Calls any unary RPC, with the same retries and failover as the typed methods. An empty
+    /// request ID is generated.
+    pub async fn call<R: proto_api::rpc::Rpc>(&self, request: R) -> Result<R::Response, CallError> {
+        unary::call(&self.core, request).await
+    }
+
     /// Generates a new request ID, which is a random UUID.
     pub fn request_id(&self) -> String {
         self.core.request_id()

@@ -10,15 +10,18 @@
 )]
 #![allow(clippy::all, reason = "generated code")]
 
+// The generated code names this crate the same way in every crate that contains a schema.
+extern crate self as proto_api;
+
+mod principal;
 pub mod rpc;
 
 /// The encoded `FileDescriptorSet` of the public schemas, for reflection.
-pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+pub const DESCRIPTORS: &[u8] = v1::SCHEMA.descriptors;
 
 /// Version 1 of the public API.
 pub mod v1 {
     include!(concat!(env!("OUT_DIR"), "/antiphon.api.v1.rs"));
-    include!(concat!(env!("OUT_DIR"), "/rpcs.rs"));
 }
 
 /// Messages for hooks: external services that the deploying company implements.

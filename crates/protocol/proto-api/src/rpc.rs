@@ -1,11 +1,53 @@
 //! Ties each unary RPC's request type to its path, kind and response type.
 //!
-//! The build script implements [`Rpc`] for every unary RPC in `antiphon.api.v1`.
+//! The `proto-build` crate implements [`Rpc`] for every public unary RPC, and generates the
+//! [`Schema`] of each public package.
 
 use prost::Message;
 use prost::bytes::Bytes;
 
-use crate::v1::{ErrorReason, Refusal};
+use crate::v1::{AuditMode, ErrorReason, Principal, Refusal, Role};
+
+/// A public protobuf package and its RPCs.
+#[derive(Debug)]
+pub struct Schema {
+    /// The package name, such as `antiphon.api.v1`.
+    pub package: &'static str,
+    /// The encoded `FileDescriptorSet` of the package and its imports, with comments and options.
+    pub descriptors: &'static [u8],
+    /// Every RPC of the package, streams included.
+    pub rpcs: &'static [RpcInfo],
+}
+
+/// An RPC and its `access` option.
+#[derive(Debug, Clone, Copy)]
+pub struct RpcInfo {
+    /// The gRPC path, such as `/antiphon.api.v1.ConversationService/Send`.
+    pub path: &'static str,
+    /// True if the request or the response is a stream.
+    pub streaming: bool,
+    /// True if the RPC needs no credential.
+    pub public: bool,
+    /// The roles of the users and customers who may call the RPC.
+    pub roles: &'static [Role],
+    /// The scope that an API key needs. If empty, no API key may call the RPC.
+    pub scope: &'static str,
+    /// How calls are recorded in the audit log.
+    pub audit: AuditMode,
+}
+
+impl RpcInfo {
+    /// Returns true if `principal` may call the RPC. The handler still checks the object.
+    pub fn allows(&self, principal: &Principal) -> bool {
+        match principal.role() {
+            _ if self.public => true,
+            Role::Integration if !self.scope.is_empty() => {
+                principal.scopes.iter().any(|scope| scope == self.scope)
+            }
+            role => self.roles.contains(&role),
+        }
+    }
+}
 
 /// The request of a unary RPC. Each RPC has its own request type, so the type identifies the RPC.
 pub trait Rpc: Message + Default + Clone + 'static {

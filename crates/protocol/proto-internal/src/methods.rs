@@ -31,6 +31,21 @@ impl ForwardCall {
             .then(|| R::decode(self.payload.clone()).ok())?
     }
 
+    /// Creates a call to `group` on behalf of the client's call `self`. It inherits the caller, the
+    /// site, the deadline, the trace and the attached transaction.
+    pub fn child<R: Rpc>(&self, group: u32, request: &R) -> Self {
+        Self {
+            group,
+            site: self.site.clone(),
+            deadline_ms: self.deadline_ms,
+            traceparent: self.traceparent.clone(),
+            principal: self.principal.clone(),
+            client_address: self.client_address.clone(),
+            attached_txn: self.attached_txn.clone(),
+            ..Self::new(request)
+        }
+    }
+
     /// Returns true if the call is for the receiver's archive of the cell.
     pub fn is_for_archive(&self) -> bool {
         self.method.starts_with("/antiphon.raft.v1.Archive/")

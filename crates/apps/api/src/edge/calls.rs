@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use platform::trace::{TRACEPARENT, TraceContext};
-use ports::CallResult;
+use ports::{CallResult, Caller};
 use proto_api::rpc::{Rpc, decode_response};
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
@@ -31,7 +31,7 @@ impl Edge {
         &self,
         method: &Method,
         payload: Bytes,
-        metadata: &MetadataMap,
+        (metadata, caller): (&MetadataMap, Caller),
     ) -> CallResult {
         let trace = metadata.get(TRACEPARENT);
         let trace = trace.and_then(|text| TraceContext::parse_sampled(text.to_str().ok()?));
@@ -39,6 +39,8 @@ impl Edge {
             method: method.path.to_owned(),
             read_only: method.read_only,
             payload,
+            principal: caller.principal.map(Box::new),
+            client_address: caller.address.map(|ip| ip.to_string()).unwrap_or_default(),
             site: self.cluster().site(),
             deadline_ms: millis(time(metadata)),
             traceparent: trace.map(|trace| trace.to_string()).unwrap_or_default(),
@@ -58,22 +60,14 @@ impl Edge {
         self.call_leader(ForwardCall { group, ..call }).await
     }
 
-    /// Sends a request to the leader of `group`, with the timeout, trace and site of the client's
-    /// call `parent`.
+    /// Sends a request to the leader of `group`, on behalf of the client's call `parent`.
     pub(crate) async fn forward<R: Rpc>(
         &self,
         group: u32,
         request: &R,
         parent: &ForwardCall,
     ) -> Result<R::Response, Refusal> {
-        let call = ForwardCall {
-            group,
-            site: parent.site.clone(),
-            deadline_ms: parent.deadline_ms,
-            traceparent: parent.traceparent.clone(),
-            ..ForwardCall::new(request)
-        };
-        decode_response(self.call_leader(call).await)
+        decode_response(self.call_leader(parent.child(group, request)).await)
     }
 
     /// Sends a call to its group's leader. On timeout, a read fails with `QUORUM_LOST` and a write

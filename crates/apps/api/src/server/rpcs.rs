@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use grpc::api::v1::cluster_service_server::SERVICE_NAME as CLUSTER_SERVICE;
 use grpc::codec::{RawBytes, SmallBuffers};
+use ports::Caller;
 use proto_api::v1::WatchRealtimeStatsRequest;
 use requests::errors::status;
 use requests::limits;
@@ -94,9 +95,10 @@ impl UnaryService<Bytes> for Unary {
 
     fn call(&mut self, request: Request<Bytes>) -> Self::Future {
         let Self(edge, method) = self.clone();
-        let (metadata, _, payload) = request.into_parts();
+        let (metadata, mut extensions, payload) = request.into_parts();
+        let caller = extensions.remove::<Caller>().unwrap_or_default();
         Box::pin(async move {
-            let result = edge.call(&method, payload, &metadata).await;
+            let result = edge.call(&method, payload, (&metadata, caller)).await;
             result.map(Response::new).map_err(status)
         })
     }

@@ -10,8 +10,6 @@ use tonic::Code;
 /// proxies can safely retry it. `OUTCOME_UNKNOWN` maps to `UNKNOWN`: the request may have been
 /// applied, and is safe to retry only with the same request ID. `SPOOLED` also maps to `UNKNOWN`,
 /// because the request will be applied later.
-///
-/// `PERMISSION_DENIED` is used only if an agent acts on an offer or conversation that is not theirs.
 pub fn code(reason: R) -> Code {
     match reason {
         R::Unspecified | R::OutcomeUnknown | R::Spooled => Code::Unknown,
@@ -20,7 +18,8 @@ pub fn code(reason: R) -> Code {
         | R::AccountNotFound
         | R::AgentNotFound
         | R::OfferNotFound
-        | R::NodeNotFound => Code::NotFound,
+        | R::NodeNotFound
+        | R::NotFound => Code::NotFound,
         R::ConversationClosed
         | R::ConversationFull
         | R::WrongState
@@ -49,14 +48,20 @@ pub fn code(reason: R) -> Code {
         R::StaleSession
         | R::StaleOwnerEpoch
         | R::RoutingConfigVersionStale
-        | R::LayoutVersionStale => Code::Aborted,
-        R::OfferAgentMismatch | R::NotOwner => Code::PermissionDenied,
-        R::RequestIdReused | R::NodeNameTaken => Code::AlreadyExists,
+        | R::LayoutVersionStale
+        | R::Conflict => Code::Aborted,
+        R::OfferAgentMismatch | R::NotOwner | R::PermissionDenied => Code::PermissionDenied,
+        R::Unauthenticated | R::TokenExpired | R::SecondFactorRequired | R::JoinTokenInvalid => {
+            Code::Unauthenticated
+        }
+        R::RequestTimeout => Code::DeadlineExceeded,
+        R::RequestIdReused | R::NodeNameTaken | R::AlreadyExists => Code::AlreadyExists,
         R::QueueFull
         | R::RateLimited
         | R::CellFull
         | R::ArchiveBacklogFull
         | R::ResourceExhausted
+        | R::RecordQuotaExceeded
         | R::SlowConsumer => Code::ResourceExhausted,
         R::RoutingConfigBehind
         | R::MigrationInProgress
@@ -65,6 +70,7 @@ pub fn code(reason: R) -> Code {
         | R::NodeDraining
         | R::ArchiveUnreachable
         | R::NodeUnreachable
+        | R::IdentityProviderUnavailable
         | R::ClusterForming => Code::Unavailable,
         R::ConversationLost => Code::DataLoss,
         R::StateMachineFault | R::Internal => Code::Internal,

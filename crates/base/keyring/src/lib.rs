@@ -1,0 +1,222 @@
+//! The cluster key, which every node holds, and the keys that are derived from it.
+//!
+//! The cluster key is never used directly. [`Keyring::derive`] returns one key per purpose, such as
+//! signing tokens, and [`Keyring::seal`] encrypts secrets that are stored as records. Rotation adds
+//! a key with a higher ID and then activates it. Older keys remain only to decrypt.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use parking_lot::RwLock;
+use platform::Random;
+use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use ring::hmac;
+
+/// The length of every key in bytes.
+pub const KEY_BYTES: usize = 32;
+/// The length of an encoded key ID in bytes.
+const ID_BYTES: usize = 4;
+/// The purpose of the key that encrypts secrets.
+const SEALING: &str = "sealing";
+
+/// The generation of a cluster key, starting at 1.
+pub type KeyId = u32;
+/// A secret key.
+pub type Key = [u8; KEY_BYTES];
+
+/// A node's cluster keys. Clones share the same keys, so they all observe a rotation.
+#[derive(Clone)]
+pub struct Keyring(Arc<RwLock<Keys>>);
+
+struct Keys {
+    /// Invariant: `by_id` contains this key.
+    active: KeyId,
+    by_id: BTreeMap<KeyId, Key>,
+}
+
+/// An error using a keyring.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum KeyringError {
+    /// The keyring does not contain the key.
+    #[error("this node does not have cluster key {0}")]
+    UnknownKey(KeyId),
+    /// The data is truncated or was modified.
+    #[error("the key material or encrypted value is corrupt")]
+    Corrupt,
+}
+
+impl Keyring {
+    /// Creates the keyring of a new cluster.
+    pub fn generate(random: &Random) -> Self {
+        let mut key = Key::default();
+        random.fill(&mut key);
+        let by_id = BTreeMap::from([(1, key)]);
+        Self(Arc::new(RwLock::new(Keys { active: 1, by_id })))
+    }
+
+    /// Returns the ID of the key that signs and encrypts.
+    pub fn active(&self) -> KeyId {
+        self.0.read().active
+    }
+
+    /// Adds a key, or replaces the one with the same ID, without activating it.
+    pub fn insert(&self, id: KeyId, key: Key) {
+        self.0.write().by_id.insert(id, key);
+    }
+
+    /// Returns a cluster key, in order to send it to another node.
+    pub fn export(&self, id: KeyId) -> Option<Key> {
+        self.0.read().by_id.get(&id).copied()
+    }
+
+    /// Makes `id` the active key, unless a newer key is already active.
+    ///
+    /// # Errors
+    /// Fails if the keyring does not contain the key.
+    pub fn activate(&self, id: KeyId) -> Result<(), KeyringError> {
+        let mut keys = self.0.write();
+        if !keys.by_id.contains_key(&id) {
+            return Err(KeyringError::UnknownKey(id));
+        }
+        keys.active = keys.active.max(id);
+        Ok(())
+    }
+
+    /// Derives the key for `purpose` from the cluster key `id`, as HMAC-SHA-256 of the purpose.
+    pub fn derive(&self, id: KeyId, purpose: &str) -> Option<Key> {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, &self.export(id)?);
+        hmac::sign(&key, purpose.as_bytes())
+            .as_ref()
+            .try_into()
+            .ok()
+    }
+
+    /// Derives the key for `purpose` from the active cluster key, and returns that key's ID too.
+    pub fn derive_active(&self, purpose: &str) -> (KeyId, Key) {
+        let id = self.active();
+        let key = self.derive(id, purpose).expect("keys are never removed");
+        (id, key)
+    }
+
+    /// Encrypts a value with ChaCha20-Poly1305 (RFC 8439) under the active key. The result is the
+    /// key ID, a random nonce and the ciphertext. It can be opened only with the same `name`.
+    pub fn seal(&self, name: &str, plaintext: &[u8], random: &Random) -> Vec<u8> {
+        let (id, key) = self.derive_active(SEALING);
+        let mut nonce = [0; NONCE_LEN];
+        random.fill(&mut nonce);
+        let mut ciphertext = plaintext.to_vec();
+        cipher(&key)
+            .seal_in_place_append_tag(
+                Nonce::assume_unique_for_key(nonce),
+                Aad::from(name),
+                &mut ciphertext,
+            )
+            .expect("the cipher accepts up to 256 GiB");
+        [&id.to_be_bytes()[..], &nonce, &ciphertext].concat()
+    }
+
+    /// Decrypts a value that [`Self::seal`] encrypted under `name`.
+    ///
+    /// # Errors
+    /// Fails if the keyring lacks the key, or if the value or the name differs.
+    pub fn open(&self, name: &str, sealed: &[u8]) -> Result<Vec<u8>, KeyringError> {
+        let (id, rest) = split_id(sealed)?;
+        let (nonce, ciphertext) = rest.split_first_chunk().ok_or(KeyringError::Corrupt)?;
+        let key = self
+            .derive(id, SEALING)
+            .ok_or(KeyringError::UnknownKey(id))?;
+        let mut buffer = ciphertext.to_vec();
+        let nonce = Nonce::assume_unique_for_key(*nonce);
+        let opened = cipher(&key).open_in_place(nonce, Aad::from(name), &mut buffer);
+        opened
+            .map(|plaintext| plaintext.to_vec())
+            .map_err(|_| KeyringError::Corrupt)
+    }
+
+    /// Returns the ID of the key that encrypted a value, or `None` if the value is truncated.
+    pub fn sealed_by(sealed: &[u8]) -> Option<KeyId> {
+        split_id(sealed).ok().map(|(id, _)| id)
+    }
+
+    /// Serializes the keyring, unencrypted: the active ID, followed by each ID and its key.
+    pub fn encode(&self) -> Vec<u8> {
+        let keys = self.0.read();
+        let mut bytes = keys.active.to_be_bytes().to_vec();
+        for (id, key) in &keys.by_id {
+            bytes.extend(id.to_be_bytes().iter().chain(key));
+        }
+        bytes
+    }
+
+    /// Restores a keyring from the output of [`Self::encode`].
+    ///
+    /// # Errors
+    /// Fails if the bytes are truncated.
+    pub fn decode(bytes: &[u8]) -> Result<Self, KeyringError> {
+        let (active, rest) = split_id(bytes)?;
+        let mut by_id = BTreeMap::new();
+        for entry in rest.chunks(ID_BYTES + KEY_BYTES) {
+            let (id, key) = split_id(entry)?;
+            by_id.insert(id, key.try_into().map_err(|_| KeyringError::Corrupt)?);
+        }
+        if !by_id.contains_key(&active) {
+            return Err(KeyringError::Corrupt);
+        }
+        Ok(Self(Arc::new(RwLock::new(Keys { active, by_id }))))
+    }
+}
+
+impl fmt::Debug for Keyring {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Keyring(active: {})", self.active())
+    }
+}
+
+fn split_id(bytes: &[u8]) -> Result<(KeyId, &[u8]), KeyringError> {
+    let (id, rest) = bytes.split_first_chunk().ok_or(KeyringError::Corrupt)?;
+    Ok((KeyId::from_be_bytes(*id), rest))
+}
+
+fn cipher(key: &Key) -> LessSafeKey {
+    LessSafeKey::new(UnboundKey::new(&CHACHA20_POLY1305, key).expect("the key has 32 bytes"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sealed_value_opens_only_unchanged_under_its_name_in_its_cluster() {
+        let random = Random::from_seed(1);
+        let keyring = Keyring::generate(&random);
+        let sealed = keyring.seal("smtp", b"hunter2", &random);
+        assert_eq!(keyring.open("smtp", &sealed).unwrap(), b"hunter2");
+        assert!(keyring.open("imap", &sealed).is_err());
+        assert!(Keyring::generate(&random).open("smtp", &sealed).is_err());
+        for length in 0..sealed.len() {
+            assert!(keyring.open("smtp", &sealed[..length]).is_err());
+        }
+    }
+
+    #[test]
+    fn rotation_changes_derived_keys_and_still_opens_old_values() {
+        let random = Random::from_seed(1);
+        let keyring = Keyring::generate(&random);
+        let (sealed, before) = (
+            keyring.seal("a", b"x", &random),
+            keyring.derive_active("tokens"),
+        );
+        assert_eq!(keyring.activate(2), Err(KeyringError::UnknownKey(2)));
+        keyring.insert(2, [7; KEY_BYTES]);
+        keyring.activate(2).unwrap();
+
+        let restored = Keyring::decode(&keyring.encode()).unwrap();
+        assert_ne!(restored.derive_active("tokens").1, before.1);
+        assert_eq!(restored.open("a", &sealed).unwrap(), b"x");
+        assert_eq!(
+            Keyring::sealed_by(&restored.seal("a", b"x", &random)),
+            Some(2)
+        );
+    }
+}

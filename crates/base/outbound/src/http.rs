@@ -1,0 +1,60 @@
+//! The HTTP client for external services, such as identity providers and webhook endpoints.
+//!
+//! Unlike the rest of a node, this client opens its own sockets, so the simulation cannot run it.
+
+use std::io;
+use std::time::Duration;
+
+use platform::Env;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+
+/// Timeout for establishing a connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Returns a builder for a client that follows no redirects and ignores proxy variables. The caller
+/// sets the request timeout.
+///
+/// The client trusts the CA certificates in `ca_file`, or the system's if the name is empty. `key`
+/// is the configuration key that names the file. On a system without CA certificates, the client
+/// can use only plain HTTP.
+///
+/// # Errors
+/// Fails if `ca_file` is set and cannot be read.
+pub async fn client(env: &Env, (key, ca_file): (&str, &str)) -> io::Result<reqwest::ClientBuilder> {
+    let pem = match crate::ca_roots::read(env, (key, ca_file)).await {
+        Err(_) if ca_file.is_empty() => bytes::Bytes::new(),
+        read => read?,
+    };
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&pem).flatten());
+    let provider = rustls::crypto::ring::default_provider();
+    let tls = rustls::ClientConfig::builder_with_provider(provider.into())
+        .with_safe_default_protocol_versions()
+        .map_err(io::Error::other)?
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    Ok(reqwest::Client::builder()
+        .tls_backend_preconfigured(tls)
+        .redirect(reqwest::redirect::Policy::none())
+        .no_proxy()
+        .connect_timeout(CONNECT_TIMEOUT)
+        .user_agent(concat!("antiphon/", env!("CARGO_PKG_VERSION"))))
+}
+
+/// Reads a response body of at most `bytes_max` bytes.
+///
+/// # Errors
+/// Fails if the body is longer, or if the connection fails.
+pub async fn read_body(mut response: reqwest::Response, bytes_max: usize) -> io::Result<Vec<u8>> {
+    let mut body = Vec::new();
+    while let Some(chunk) = response.chunk().await.map_err(io::Error::other)? {
+        if body.len() + chunk.len() > bytes_max {
+            return Err(io::Error::other(format!(
+                "the response exceeds {bytes_max} bytes"
+            )));
+        }
+        body.extend_from_slice(&chunk);
+    }
+    Ok(body)
+}

@@ -1,0 +1,52 @@
+//! The interface to the replicated record stores. Services use it through the typed client in
+//! `service-kit`, and the `record-store` crate implements it.
+
+use std::sync::Arc;
+
+use proto_api::v1::Refusal;
+use records::{Query, QueryResult, Records, Txn, TxnResult};
+use tokio::sync::watch;
+
+/// Reads and writes the record store of any Raft group. Group 0 is the control group, and any other
+/// number is a cell.
+#[async_trait::async_trait]
+pub trait RecordStore: Send + Sync + 'static {
+    /// Returns the control group and every running cell, in ascending order.
+    fn groups(&self) -> Vec<u32>;
+
+    /// Runs a linearizable query on the group's leader.
+    ///
+    /// If `newer_than` is set, the leader first waits up to 3 s for the store's revision to exceed
+    /// it.
+    ///
+    /// # Errors
+    /// Returns a refusal with a retry hint if no leader responds within 10 s.
+    async fn query(
+        &self,
+        group: u32,
+        query: Query,
+        newer_than: Option<u64>,
+    ) -> Result<QueryResult, Refusal>;
+
+    /// Commits a transaction through the group's leader.
+    ///
+    /// # Errors
+    /// Returns `OUTCOME_UNKNOWN` if the transaction may have committed. After any other refusal, it
+    /// was not applied.
+    async fn commit(&self, group: u32, txn: Txn) -> Result<TxnResult, Refusal>;
+
+    /// Returns this node's replica of the group. Every node has one of the control group.
+    fn replica(&self, group: u32) -> Option<Arc<dyn RecordReplica>>;
+}
+
+/// This node's replica of a group's record store.
+pub trait RecordReplica: Send + Sync + 'static {
+    /// Returns a snapshot of the records in constant time. It may be stale.
+    fn records(&self) -> Records;
+
+    /// Subscribes to changes of the store's revision.
+    fn revisions(&self) -> watch::Receiver<u64>;
+
+    /// Returns true if this node is the group's leader and has applied every entry of earlier terms.
+    fn is_leader(&self) -> bool;
+}

@@ -1,0 +1,57 @@
+//! Interfaces for authenticating callers and for recording what they do. The `auth` and `audit`
+//! services implement them.
+
+use std::net::IpAddr;
+
+use proto_api::v1::{ErrorReason, Principal, Refusal};
+use tokio::sync::watch;
+
+/// The origin of a request. The API server stores it in the request's extensions.
+#[derive(Debug, Clone, Default)]
+pub struct Caller {
+    /// The authenticated caller, or `None` for an anonymous call to a public method.
+    pub principal: Option<Principal>,
+    /// The client's IP address, taken from `X-Forwarded-For` only behind a trusted proxy.
+    pub address: Option<IpAddr>,
+}
+
+/// Verifies bearer tokens from local state alone, so it works without a quorum.
+pub trait Authenticator: Send + Sync + 'static {
+    /// Returns the caller that `token` identifies. This runs for every request, and does not block.
+    ///
+    /// # Errors
+    /// Returns `TOKEN_EXPIRED` or `UNAUTHENTICATED`. Returns `CLUSTER_FORMING`, which clients retry,
+    /// if this node has not caught up far enough to know the credential.
+    fn authenticate(&self, token: &str) -> Result<Principal, Refusal>;
+
+    /// Subscribes to changes that may invalidate a credential or change its rights. Open streams
+    /// then authenticate again.
+    fn changes(&self) -> watch::Receiver<u64>;
+}
+
+/// An action to record in the audit log. It must contain no message text and no secret.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct AuditEvent {
+    /// The Raft group that stores the entry: the cell if the action concerns a conversation, and
+    /// otherwise 0, the control group.
+    pub group: u32,
+    /// The caller, as returned by `Principal::label`.
+    pub principal: String,
+    /// The client's IP address. Empty if unknown.
+    pub address: String,
+    /// What was done, as `Service.Method`, such as `AuthService.SignIn`.
+    pub action: String,
+    /// The ID of the object of the action. Empty if there is none.
+    pub target: String,
+    /// Why the action was refused, or `None` if it succeeded.
+    pub refusal: Option<ErrorReason>,
+    /// Further facts, by name.
+    pub details: Vec<(String, String)>,
+}
+
+/// Records actions that do not write to a Raft log themselves, such as sign-ins and reads.
+#[async_trait::async_trait]
+pub trait AuditLog: Send + Sync + 'static {
+    /// Stores the event on this node's disk. It is committed later, so this needs no quorum.
+    async fn record(&self, event: AuditEvent);
+}

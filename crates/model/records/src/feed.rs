@@ -1,0 +1,92 @@
+//! The event feed: a bounded log of business events that is written in the same Raft entry as the
+//! change that it reports (the transactional outbox pattern).
+
+use std::sync::Arc;
+
+use rpds::RedBlackTreeMapSync;
+
+use crate::limits::{FEED_BYTES_MAX, OVERHEAD_BYTES};
+
+/// While any record of this kind exists in a cell, the cell appends an event for every message.
+pub const MESSAGE_EVENTS_KIND: &str = "message_subscription";
+
+/// A business event. It contains IDs, and never message text.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Event {
+    /// What happened, such as `conversation.opened`.
+    pub kind: String,
+    /// The ID of the object that it happened to.
+    pub subject: String,
+    /// Who caused it, such as `user:ann`, `customer` or `system`.
+    pub principal: String,
+    /// Further facts, by lowerCamelCase name.
+    pub data: Vec<(String, String)>,
+}
+
+impl Event {
+    /// Returns the approximate memory that the event uses, in bytes.
+    pub fn bytes(&self) -> u64 {
+        let data: usize = self
+            .data
+            .iter()
+            .map(|(name, value)| name.len() + value.len() + 48)
+            .sum();
+        OVERHEAD_BYTES + (self.kind.len() + self.subject.len() + self.principal.len() + data) as u64
+    }
+}
+
+/// An event in a group's feed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FeedEvent {
+    /// The position in the feed. Sequence numbers start at 1 and have no gaps.
+    pub sequence: u64,
+    /// When the event was appended according to the leader's clock, in Unix milliseconds.
+    pub wall_ms: u64,
+    /// The event.
+    pub event: Event,
+}
+
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct Feed {
+    pub(crate) events: RedBlackTreeMapSync<u64, Arc<FeedEvent>>,
+    /// The sequence number of the newest event that was ever appended.
+    pub(crate) last: u64,
+    pub(crate) bytes: u64,
+}
+
+impl Feed {
+    /// Appends an event, and drops the oldest ones if the feed is full.
+    pub(crate) fn append(&mut self, event: Event, wall_ms: u64) {
+        self.last += 1;
+        self.insert(Arc::new(FeedEvent {
+            sequence: self.last,
+            wall_ms,
+            event,
+        }));
+        while self.bytes > FEED_BYTES_MAX {
+            self.trim(self.first());
+        }
+    }
+
+    pub(crate) fn insert(&mut self, event: Arc<FeedEvent>) {
+        self.bytes += event.event.bytes();
+        self.events.insert_mut(event.sequence, event);
+    }
+
+    /// Drops the events up to and including `through`.
+    pub(crate) fn trim(&mut self, through: u64) {
+        while let Some((&sequence, oldest)) = self.events.first()
+            && sequence <= through
+        {
+            self.bytes -= oldest.event.bytes();
+            self.events.remove_mut(&sequence);
+        }
+    }
+
+    /// Returns the sequence number of the oldest event, or of the next one if the feed is empty.
+    pub(crate) fn first(&self) -> u64 {
+        self.events
+            .first()
+            .map_or(self.last + 1, |(sequence, _)| *sequence)
+    }
+}

@@ -1,0 +1,44 @@
+//! The record store: a deterministic key-value store that every Raft group embeds.
+//!
+//! Features keep their data here instead of extending the ACD. The store never parses a value. It
+//! offers the transaction model of etcd, secondary indexes, timers and a bounded event feed.
+//!
+//! - [`Txn`] is the only way to write. It is all or nothing, and idempotent by its request ID.
+//! - [`Query`] describes every read.
+//! - [`Records`] is the state. It is built from persistent trees, so a clone is a snapshot that takes
+//!   constant time.
+//!
+//! ```
+//! use records::{Key, Precondition, Record, Records, Time, Txn};
+//!
+//! let mut store = Records::default();
+//! let key = Key::new("user", "ann");
+//! let txn = Txn {
+//!     preconditions: vec![Precondition::Absent(key.clone())],
+//!     puts: vec![Record::new(key.clone(), b"...".to_vec())],
+//!     quota_bytes: 1 << 20,
+//!     ..Txn::default()
+//! };
+//! assert!(store.apply(&txn, Time::default()).is_ok());
+//! assert!(store.apply(&txn, Time::default()).is_err());
+//! ```
+
+mod feed;
+mod index;
+pub mod limits;
+mod query;
+mod receipts;
+mod record;
+mod snapshot;
+mod store;
+#[cfg(test)]
+mod store_test;
+mod txn;
+
+pub use feed::{Event, FeedEvent, MESSAGE_EVENTS_KIND};
+pub use query::{Order, Query, QueryResult, Scan};
+pub use receipts::Receipt;
+pub use record::{Key, Record};
+pub use snapshot::{Counters, Part, Parts};
+pub use store::{Records, Time, Usage};
+pub use txn::{Precondition, Txn, TxnCommitted, TxnError, TxnResult};

@@ -1,0 +1,168 @@
+//! Generates Rust code for a public protobuf package, in a build script.
+//!
+//! Besides the messages, the generated file `PACKAGE.rs` contains an implementation of
+//! `proto_api::rpc::Rpc` for each unary RPC, and the package's `SCHEMA` with the access rule of
+//! every RPC. An RPC without an `access` option fails the build.
+//!
+//! ```no_run
+//! proto_build::public_package("antiphon.auth.v1", &["antiphon.auth.store.v1"])?;
+//! # proto_build::Result::Ok(())
+//! ```
+
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+
+use prost::Message as _;
+use prost_reflect::{DescriptorPool, DynamicMessage, MethodDescriptor, Value};
+
+/// The result of a build script.
+pub type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
+
+const API_PACKAGE: &str = "antiphon.api.v1";
+/// The number of `NO_SIDE_EFFECTS` in `google.protobuf.MethodOptions.IdempotencyLevel`.
+const NO_SIDE_EFFECTS: i32 = 1;
+
+/// Generates `package` and the messages of the `others`, whose schemas are not published. Returns
+/// the path of a descriptor set with all of them.
+///
+/// # Errors
+/// Fails if a schema is invalid, or if an RPC of `package` has no valid `access` option.
+pub fn public_package(package: &str, others: &[&str]) -> Result<PathBuf> {
+    #[allow(
+        clippy::disallowed_methods,
+        reason = "Cargo passes paths in the environment"
+    )]
+    let (out, manifest) = (
+        std::env::var("OUT_DIR")?,
+        std::env::var("CARGO_MANIFEST_DIR")?,
+    );
+    let (out, root) = (Path::new(&out), Path::new(&manifest).join("../../../proto"));
+    let mut compiler = protox::Compiler::new([&root])?;
+    compiler.include_source_info(true).include_imports(true);
+    compiler.open_files(files(&root, package)?)?;
+    let published = compiler.encode_file_descriptor_set();
+    std::fs::write(out.join("descriptors.bin"), published)?;
+    for other in others {
+        compiler.open_files(files(&root, other)?)?;
+    }
+    for file in compiler.files().filter_map(|file| file.path()) {
+        println!("cargo::rerun-if-changed={}", file.display());
+    }
+
+    let mut descriptors = compiler.file_descriptor_set();
+    let all = out.join("all-descriptors.bin");
+    std::fs::write(&all, descriptors.encode_to_vec())?;
+    descriptors
+        .file
+        .retain(|file| file.package() == package || others.contains(&file.package()));
+    let mut config = prost_build::Config::new();
+    if package != API_PACKAGE {
+        config.extern_path(format!(".{API_PACKAGE}"), "::proto_api::v1");
+    }
+    config.bytes(["."]).compile_fds(descriptors)?;
+
+    let generated = out.join(format!("{package}.rs"));
+    let messages = std::fs::read_to_string(&generated)?;
+    std::fs::write(
+        generated,
+        messages + &rpcs(&compiler.descriptor_pool(), package)?,
+    )?;
+    Ok(all)
+}
+
+/// Returns the sorted paths of a package's schemas.
+fn files(root: &Path, package: &str) -> Result<Vec<PathBuf>> {
+    let directory = root.join(package.replace('.', "/"));
+    println!("cargo::rerun-if-changed={}", directory.display());
+    let mut files = Vec::new();
+    for entry in std::fs::read_dir(directory)? {
+        files.push(entry?.path());
+    }
+    files.sort();
+    Ok(files)
+}
+
+/// Returns the implementations of `Rpc` and the `SCHEMA` constant for a package.
+fn rpcs(pool: &DescriptorPool, package: &str) -> Result<String> {
+    let (mut code, mut table) = (String::new(), String::new());
+    for service in pool
+        .services()
+        .filter(|service| service.package_name() == package)
+    {
+        for method in service.methods() {
+            let path = format!("/{}/{}", service.full_name(), method.name());
+            let streaming = method.is_client_streaming() || method.is_server_streaming();
+            let access = access(pool, &method).ok_or_else(|| {
+                format!("{path} needs `option ({API_PACKAGE}.access)` with `public` or `roles`")
+            })?;
+            writeln!(
+                table,
+                "::proto_api::rpc::RpcInfo {{ path: {path:?}, streaming: {streaming}, {access} }},"
+            )?;
+            if !streaming {
+                code += &rpc_impl(&method, &path);
+            }
+        }
+    }
+    writeln!(
+        code,
+        "/// The descriptors and the RPCs of this package.
+        pub static SCHEMA: ::proto_api::rpc::Schema = ::proto_api::rpc::Schema {{
+            package: {package:?},
+            descriptors: include_bytes!(\"descriptors.bin\"),
+            rpcs: &[{table}],
+        }};"
+    )?;
+    Ok(code)
+}
+
+fn rpc_impl(method: &MethodDescriptor, path: &str) -> String {
+    let (request, response) = (method.input(), method.output());
+    let level = field(&method.options(), "idempotency_level");
+    let read_only = level == Some(Value::EnumNumber(NO_SIDE_EFFECTS));
+    let request_id = match request.get_field_by_name("request_id") {
+        Some(_) => {
+            "fn request_id_mut(&mut self) -> Option<&mut String> { Some(&mut self.request_id) }"
+        }
+        None => "",
+    };
+    format!(
+        "impl ::proto_api::rpc::Rpc for {} {{
+            type Response = {};
+            const PATH: &'static str = {path:?};
+            const READ_ONLY: bool = {read_only};
+            {request_id}
+        }}\n",
+        request.name(),
+        response.name()
+    )
+}
+
+/// Returns the fields of `RpcInfo` that come from the `access` option, or `None` if the option is
+/// missing or admits nobody.
+fn access(pool: &DescriptorPool, method: &MethodDescriptor) -> Option<String> {
+    let extension = pool.get_extension_by_name(&format!("{API_PACKAGE}.access"))?;
+    let option = method.options().get_extension(&extension).into_owned();
+    let option = option.as_message()?;
+    let variant = |name: &str, value: &Value| {
+        let values = pool.get_enum_by_name(&format!("{API_PACKAGE}.{name}"))?;
+        let value = values.get_value(value.as_enum_number()?)?;
+        let (initial, rest) = value.name().rsplit('_').next()?.split_at(1);
+        Some(format!(
+            "::proto_api::v1::{name}::{initial}{}",
+            rest.to_lowercase()
+        ))
+    };
+    let public = field(option, "public")?.as_bool()?;
+    let roles = field(option, "roles")?;
+    let roles = roles.as_list()?.iter().map(|role| variant("Role", role));
+    let roles = roles.collect::<Option<Vec<_>>>()?.join(", ");
+    let scope = field(option, "scope")?.as_str()?.to_owned();
+    let audit = variant("AuditMode", &field(option, "audit")?)?;
+    (public || !roles.is_empty())
+        .then(|| format!("public: {public}, roles: &[{roles}], scope: {scope:?}, audit: {audit}"))
+}
+
+fn field(message: &DynamicMessage, name: &str) -> Option<Value> {
+    Some(message.get_field_by_name(name)?.into_owned())
+}

@@ -1,0 +1,93 @@
+//! What a service crate needs: a typed client for the record store, encrypted secrets, background
+//! workers and timers.
+//!
+//! A service declares its data as [`Entity`] types, reads and writes them through [`Store`], and adds
+//! its RPCs, [`Worker`]s and [`Timer`]s to the node's [`Registry`]. Handlers run on the node that
+//! receives the call, and the store forwards each read and transaction to the group's leader. Workers
+//! and timers run on the leader. [`testing`] provides the same interfaces in memory.
+//!
+//! `docs/contributing/add-a-service.md` has a complete example.
+
+mod entity;
+mod runner;
+#[cfg(test)]
+mod runner_test;
+mod store;
+#[cfg(test)]
+mod store_test;
+pub mod testing;
+mod transaction;
+mod vault;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use config::Config;
+use keyring::Keyring;
+use platform::Env;
+use proto_api::v1::{Principal, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::methods::MethodTable;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+pub use entity::{Entity, Page, Snapshot, Stored};
+pub use records::{Event, FeedEvent, Order, Scan};
+pub use requests::CONTROL_GROUP;
+pub use runner::{METRICS, Runner, Timer, Worker};
+pub use store::Store;
+pub use transaction::Transaction;
+pub use vault::{SealedValue, Vault};
+
+/// The facilities that a node provides to its services. Cheap to clone.
+#[derive(Clone)]
+pub struct ServiceContext {
+    /// The node's clock, randomness, disk, network and executors.
+    pub env: Env,
+    /// The record stores of all Raft groups.
+    pub store: Store,
+    /// Encrypted values in the control group.
+    pub vault: Vault,
+    /// The cluster key.
+    pub keyring: Keyring,
+    /// The cluster's unique ID.
+    pub cluster_id: String,
+    /// The name of this node.
+    pub node_name: String,
+    /// This node's data directory.
+    pub data_dir: PathBuf,
+    /// The node configuration, which changes when it is reloaded.
+    pub config: watch::Receiver<Config>,
+    /// Canceled when the node shuts down.
+    pub stop: CancellationToken,
+}
+
+/// Everything that the services add to a node.
+#[derive(Default)]
+pub struct Registry {
+    /// The RPCs and their schemas.
+    pub methods: MethodTable,
+    /// The consumers of the event feeds.
+    pub workers: Vec<Arc<dyn Worker>>,
+    /// The handlers of due records.
+    pub timers: Vec<Arc<dyn Timer>>,
+    /// The node's metrics registry.
+    pub metrics: telemetry::metrics::Registry,
+}
+
+/// Returns the authenticated caller of a call.
+///
+/// # Errors
+/// Returns `UNAUTHENTICATED` if the call has none.
+pub fn principal(call: &ForwardCall) -> Result<&Principal, Refusal> {
+    let missing = || requests::errors::unauthenticated("the call has no credential");
+    call.principal.as_deref().ok_or_else(missing)
+}
+
+/// Returns a group's name as operators see it: `control`, or a cell's name such as `c1`.
+pub fn group_name(group: u32) -> String {
+    match group {
+        CONTROL_GROUP => "control".to_owned(),
+        cell => format!("c{cell}"),
+    }
+}

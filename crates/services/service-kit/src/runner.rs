@@ -1,0 +1,514 @@
+//! Runs workers, timers and retention for the groups that this node leads.
+//!
+//! All progress is stored in records, so a new leader continues where the previous one stopped. A
+//! worker's writes commit together with its cursor, so they take effect exactly once. A worker may
+//! see an event again, and a timer may fire again, after a failover.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::future::{BoxFuture, join_all};
+use futures::stream::FuturesUnordered;
+use parking_lot::Mutex;
+use ports::RecordReplica;
+use proto_api::v1::Refusal;
+use records::{FeedEvent, Key, MESSAGE_EVENTS_KIND, Precondition, Record, limits};
+use requests::CONTROL_GROUP;
+use telemetry::metrics::{MetricDesc, MetricKind, MetricsPage};
+use tokio::time::{Instant, sleep};
+
+use crate::ServiceContext;
+use crate::entity::{Entity, Snapshot};
+use crate::transaction::Transaction;
+
+/// How often the leader looks for new events and due timers. Polling batches the work, so that a
+/// busy cell writes a few extra log entries per second and not one per event.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How often a node checks which groups it leads, and how often a leader deletes expired data.
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
+/// The delay after a worker or a timer has failed.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of events or expired records in one transaction.
+const BATCH_MAX: usize = 1_000;
+/// The number of consumed events that the feed retains for `antiphon event tail`. It is also how far
+/// a worker that has nothing to write reads ahead of its stored cursor.
+const RETAINED_EVENTS: u64 = 1_000;
+/// Maximum number of timers of one kind that run at the same time in one group.
+const CONCURRENT_TIMERS_MAX: usize = 64;
+
+/// A consumer of every group's event feed.
+pub trait Worker: Send + Sync + 'static {
+    /// Returns a stable name, which identifies the cursor and labels the metrics.
+    fn name(&self) -> &'static str;
+
+    /// Returns true while the worker needs an event for every message.
+    fn wants_message_events(&self) -> bool {
+        false
+    }
+
+    /// Adds the writes for one event, at most 512 KiB, to the group's transaction. The transaction
+    /// also contains the writes for earlier events, which `records` does not show yet.
+    ///
+    /// A worker never waits for the network. It writes a record with a timer instead.
+    ///
+    /// # Errors
+    /// After an error, nothing is written and the worker receives the same events again.
+    fn handle(
+        &self,
+        group: u32,
+        records: &Snapshot,
+        event: &FeedEvent,
+        writes: &mut Transaction,
+    ) -> Result<(), Refusal>;
+}
+
+/// The handler for the due records of one kind.
+#[async_trait::async_trait]
+pub trait Timer: Send + Sync + 'static {
+    /// Returns the record kind.
+    fn kind(&self) -> &'static str;
+
+    /// Returns false to leave a due record for later, for example because its destination is busy.
+    /// `running` are the records whose timers are running in this group.
+    fn admits(&self, _due: &Record, _running: &mut dyn Iterator<Item = &Record>) -> bool {
+        true
+    }
+
+    /// Handles a due record, and then deletes or reschedules it through the store. Otherwise the
+    /// timer fires again a second later. The future is dropped if this node stops leading the group.
+    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal>;
+}
+
+/// The position of a worker in a group's feed.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Cursor {
+    #[prost(string, tag = "1")]
+    worker: String,
+    /// The sequence number of the last event that the worker has handled.
+    #[prost(uint64, tag = "2")]
+    sequence: u64,
+    /// The number of events that left the feed before the worker had handled them.
+    #[prost(uint64, tag = "3")]
+    missed: u64,
+}
+
+impl Entity for Cursor {
+    const KIND: &'static str = "cursor";
+    const RESERVED: bool = true;
+
+    fn id(&self) -> String {
+        self.worker.clone()
+    }
+}
+
+const fn gauge(
+    name: &'static str,
+    help: &'static str,
+    labels: &'static [&'static str],
+) -> MetricDesc {
+    MetricDesc {
+        name,
+        kind: MetricKind::Gauge,
+        help,
+        labels,
+    }
+}
+
+const RECORDS: MetricDesc = gauge(
+    "antiphon_records",
+    "Records in the local replica of a group's record store.",
+    &["group"],
+);
+const RECORD_BYTES: MetricDesc = gauge(
+    "antiphon_record_store_bytes",
+    "Bytes that a group's records count against its quota.",
+    &["group"],
+);
+const QUOTA_BYTES: MetricDesc = gauge(
+    "antiphon_record_store_quota_bytes",
+    "The quota of a group's record store.",
+    &["group"],
+);
+const WORKER_LAG: MetricDesc = gauge(
+    "antiphon_worker_lag_events",
+    "Events that a worker has not handled yet. Exported by the group's leader.",
+    &["group", "worker"],
+);
+const WORKER_MISSED: MetricDesc = MetricDesc {
+    name: "antiphon_worker_missed_events_total",
+    kind: MetricKind::Counter,
+    help: "Events that were dropped from a full feed before a worker had handled them.",
+    labels: &["group", "worker"],
+};
+const TIMER_DELAY: MetricDesc = gauge(
+    "antiphon_timer_delay_seconds",
+    "How long the oldest due timer of a record kind has been waiting. Exported by the group's leader.",
+    &["group", "kind"],
+);
+
+/// The metrics that [`Runner::write_metrics`] exports.
+pub const METRICS: &[MetricDesc] = &[
+    RECORDS,
+    RECORD_BYTES,
+    QUOTA_BYTES,
+    WORKER_LAG,
+    WORKER_MISSED,
+    TIMER_DELAY,
+];
+
+/// Runs a node's workers and timers.
+pub struct Runner {
+    context: ServiceContext,
+    workers: Vec<Arc<dyn Worker>>,
+    timers: Vec<Arc<dyn Timer>>,
+    /// The last event that each worker has handled on this node, by group and worker name.
+    positions: Mutex<BTreeMap<(u32, &'static str), u64>>,
+}
+
+impl Runner {
+    /// Starts the runner. It stops when the node does.
+    pub fn start(
+        context: &ServiceContext,
+        workers: Vec<Arc<dyn Worker>>,
+        timers: Vec<Arc<dyn Timer>>,
+    ) -> Arc<Self> {
+        let runner = Arc::new(Self {
+            context: context.clone(),
+            workers,
+            timers,
+            positions: Mutex::default(),
+        });
+        let (running, stop) = (runner.clone(), context.stop.clone());
+        let task = async move { drop(stop.run_until_cancelled(running.run()).await) };
+        context.env.edge.spawn("service runner", task).detach();
+        runner
+    }
+
+    async fn run(self: Arc<Self>) {
+        let mut tasks = BTreeMap::new();
+        loop {
+            let led: BTreeMap<_, _> = self
+                .replicas()
+                .filter(|(_, replica)| replica.is_leader())
+                .collect();
+            // A task finishes only by panicking, and is then started again.
+            tasks.retain(|group, task: &mut Leading| {
+                led.contains_key(group) && !task.0.is_finished()
+            });
+            for (group, replica) in led {
+                let start = || {
+                    self.context
+                        .env
+                        .edge
+                        .spawn("workers", self.clone().lead(group, replica))
+                };
+                tasks.entry(group).or_insert_with(|| Leading(start()));
+            }
+            sleep(UPKEEP_INTERVAL).await;
+        }
+    }
+
+    fn replicas(&self) -> impl Iterator<Item = (u32, Arc<dyn RecordReplica>)> + '_ {
+        let store = &self.context.store;
+        store
+            .groups()
+            .into_iter()
+            .filter_map(|group| Some((group, store.replica(group)?)))
+    }
+
+    async fn lead(self: Arc<Self>, group: u32, replica: Arc<dyn RecordReplica>) {
+        let mut loops: Vec<BoxFuture<'_, ()>> = vec![Box::pin(self.run_upkeep(group, &*replica))];
+        for worker in &self.workers {
+            loops.push(Box::pin(self.run_worker(group, &*replica, &**worker)));
+        }
+        for timer in &self.timers {
+            loops.push(Box::pin(self.run_timer(group, &*replica, &**timer)));
+        }
+        join_all(loops).await;
+    }
+
+    async fn run_worker(&self, group: u32, replica: &dyn RecordReplica, worker: &dyn Worker) {
+        let (mut position, log) = (0, platform::Throttle::default());
+        loop {
+            let records = Snapshot(replica.records());
+            let delay = match self.handle_batch(group, &records, worker, position).await {
+                Ok(handled) => {
+                    let has_backlog = position < handled && handled < *records.0.feed_range().end();
+                    position = handled;
+                    self.positions
+                        .lock()
+                        .insert((group, worker.name()), position);
+                    if has_backlog {
+                        Duration::from_millis(1)
+                    } else {
+                        POLL_INTERVAL
+                    }
+                }
+                Err(refused) => {
+                    log_failure(&log, (group, worker.name()), &refused);
+                    RETRY_INTERVAL
+                }
+            };
+            drop(records);
+            sleep(delay).await;
+        }
+    }
+
+    /// Handles the next events after `position` or the stored cursor, whichever is later, and returns
+    /// the new position.
+    async fn handle_batch(
+        &self,
+        group: u32,
+        records: &Snapshot,
+        worker: &dyn Worker,
+        position: u64,
+    ) -> Result<u64, Refusal> {
+        let stored = records.get::<Cursor>(worker.name())?;
+        let mut cursor = stored
+            .as_ref()
+            .map(|stored| stored.value.clone())
+            .unwrap_or_default();
+        let (committed, position) = (cursor.sequence, position.max(cursor.sequence));
+        // A worker without a cursor is new, and starts at the oldest retained event.
+        let dropped = (records.0.feed_range().start() - 1).saturating_sub(position);
+        let missed = if stored.is_some() { dropped } else { 0 };
+        (cursor.worker, cursor.sequence) = (worker.name().to_owned(), position + dropped);
+        cursor.missed += missed;
+        let mut writes = Transaction::default();
+        for event in records.0.events_after(position).take(BATCH_MAX) {
+            worker.handle(group, records, event, &mut writes)?;
+            cursor.sequence = event.sequence;
+            if writes.bytes() > limits::TXN_BYTES_MAX / 4 {
+                break;
+            }
+        }
+        if writes.is_empty() && missed == 0 && cursor.sequence - committed < RETAINED_EVENTS {
+            return Ok(cursor.sequence);
+        }
+        match &stored {
+            Some(stored) => writes.update(stored, &cursor),
+            None => writes.create(&cursor),
+        };
+        if self.context.store.commit(group, writes).await?.is_none() {
+            return Ok(position);
+        }
+        if missed > 0 {
+            tracing::error!(
+                group,
+                worker = worker.name(),
+                missed,
+                "the event feed overflowed, and a worker missed events"
+            );
+        }
+        Ok(cursor.sequence)
+    }
+
+    async fn run_timer(&self, group: u32, replica: &dyn RecordReplica, timer: &dyn Timer) {
+        let (mut firing, mut running) =
+            (FuturesUnordered::new(), BTreeMap::<Key, Arc<Record>>::new());
+        let log = &platform::Throttle::default();
+        loop {
+            let (records, now_ms) = (replica.records(), self.context.env.clock.now_ms());
+            let due = records
+                .timers(timer.kind())
+                .take_while(|record| record.due_at_ms <= now_ms);
+            for record in due.take(10 * BATCH_MAX) {
+                if running.len() == CONCURRENT_TIMERS_MAX {
+                    break;
+                }
+                if running.contains_key(&record.key)
+                    || !timer.admits(record, &mut running.values().map(Arc::as_ref))
+                {
+                    continue;
+                }
+                running.insert(record.key.clone(), record.clone());
+                let record = record.clone();
+                firing.push(async move {
+                    if let Err(refused) = timer.fire(group, &record).await {
+                        log_failure(log, (group, timer.kind()), &refused);
+                    }
+                    if replica
+                        .records()
+                        .get(&record.key)
+                        .is_some_and(|now| now.revision == record.revision)
+                    {
+                        sleep(RETRY_INTERVAL).await;
+                    }
+                    record
+                });
+            }
+            drop(records);
+            let next_poll = Instant::now() + POLL_INTERVAL;
+            while let Ok(Some(fired)) = tokio::time::timeout_at(next_poll, firing.next()).await {
+                running.remove(&fired.key);
+                if firing.is_empty() {
+                    break;
+                }
+            }
+            // With work left over, the next batch starts as soon as this one has finished.
+            let now_ms = self.context.env.clock.now_ms();
+            let is_behind = replica
+                .records()
+                .timers(timer.kind())
+                .next()
+                .is_some_and(|next| next.due_at_ms <= now_ms);
+            let pause = if is_behind {
+                Instant::now() + POLL_INTERVAL / 20
+            } else {
+                next_poll
+            };
+            if firing.is_empty() {
+                tokio::time::sleep_until(pause).await;
+            }
+        }
+    }
+
+    /// Deletes expired records and consumed events, and maintains the subscription to message events.
+    async fn run_upkeep(&self, group: u32, replica: &dyn RecordReplica) {
+        let log = platform::Throttle::default();
+        loop {
+            let upkeep = self.upkeep(group, &Snapshot(replica.records()));
+            let has_backlog = upkeep.txn.deletes.len() > BATCH_MAX / 4;
+            let result = match upkeep.is_empty() {
+                true => Ok(None),
+                false => self.context.store.commit(group, upkeep).await,
+            };
+            if let Err(refused) = &result {
+                log_failure(&log, (group, "retention"), refused);
+            }
+            sleep(if has_backlog && result.is_ok() {
+                POLL_INTERVAL
+            } else {
+                UPKEEP_INTERVAL
+            })
+            .await;
+        }
+    }
+
+    fn upkeep(&self, group: u32, records: &Snapshot) -> Transaction {
+        let mut upkeep = Transaction::default();
+        let txn = &mut upkeep.txn;
+        for record in records
+            .0
+            .expired(self.context.env.clock.now_ms())
+            .take(BATCH_MAX / 2)
+        {
+            txn.preconditions
+                .push(Precondition::Revision(record.key.clone(), record.revision));
+            txn.deletes.push(record.key.clone());
+        }
+        let feed = records.0.feed_range();
+        let cursor = |worker: &Arc<dyn Worker>| records.get::<Cursor>(worker.name()).ok().flatten();
+        let cursors = self
+            .workers
+            .iter()
+            .map(|worker| cursor(worker).map_or(0, |cursor| cursor.value.sequence));
+        let consumed = cursors
+            .min()
+            .unwrap_or(*feed.end())
+            .min(feed.end().saturating_sub(RETAINED_EVENTS));
+        if consumed >= feed.start() + RETAINED_EVENTS / 2 {
+            txn.trim_feed_through = consumed;
+        }
+        let subscription = Key::new(MESSAGE_EVENTS_KIND, "workers");
+        let wanted = group != CONTROL_GROUP
+            && self
+                .workers
+                .iter()
+                .any(|worker| worker.wants_message_events());
+        match (wanted, records.0.get(&subscription).is_some()) {
+            (true, false) => txn.puts.push(Record::new(subscription, Vec::new())),
+            (false, true) => txn.deletes.push(subscription),
+            _ => {}
+        }
+        upkeep
+    }
+
+    /// Adds the [`METRICS`] of the local replicas to a page.
+    pub fn write_metrics(&self, page: &mut MetricsPage) {
+        let now_ms = self.context.env.clock.now_ms();
+        let mut samples: Vec<(MetricDesc, Vec<String>, f64)> = Vec::new();
+        for (group, replica) in self.replicas() {
+            let (records, name) = (Snapshot(replica.records()), crate::group_name(group));
+            let mut sample = |desc, label: Option<&str>, value: f64| {
+                samples.push((
+                    desc,
+                    [&*name]
+                        .into_iter()
+                        .chain(label)
+                        .map(str::to_owned)
+                        .collect(),
+                    value,
+                ));
+            };
+            let usage = records.0.usage();
+            sample(RECORDS, None, usage.records as f64);
+            sample(RECORD_BYTES, None, usage.bytes as f64);
+            sample(
+                QUOTA_BYTES,
+                None,
+                self.context.store.quota_bytes(group) as f64,
+            );
+            for worker in &self.workers {
+                let cursor = records.get::<Cursor>(worker.name()).ok().flatten();
+                let cursor = cursor.map(|cursor| cursor.value).unwrap_or_default();
+                sample(WORKER_MISSED, Some(worker.name()), cursor.missed as f64);
+                if replica.is_leader() {
+                    let position = self.positions.lock().get(&(group, worker.name())).copied();
+                    let position = position.unwrap_or_default().max(cursor.sequence);
+                    sample(
+                        WORKER_LAG,
+                        Some(worker.name()),
+                        records.0.feed_range().end().saturating_sub(position) as f64,
+                    );
+                }
+            }
+            let kinds: BTreeSet<_> = self.timers.iter().map(|timer| timer.kind()).collect();
+            for kind in kinds.into_iter().filter(|_| replica.is_leader()) {
+                let oldest = records
+                    .0
+                    .timers(kind)
+                    .next()
+                    .map_or(now_ms, |record| record.due_at_ms);
+                sample(
+                    TIMER_DELAY,
+                    Some(kind),
+                    now_ms.saturating_sub(oldest) as f64 / 1_000.0,
+                );
+            }
+        }
+        for desc in METRICS {
+            let mut metric = page.metric(desc);
+            for (_, labels, value) in samples.iter().filter(|(sampled, ..)| sampled == desc) {
+                metric.sample(
+                    &labels.iter().map(String::as_str).collect::<Vec<_>>(),
+                    *value,
+                );
+            }
+        }
+    }
+}
+
+/// The task that runs one group's workers and timers. Dropping it stops them.
+struct Leading(platform::Task<()>);
+
+impl Drop for Leading {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// Logs a failure, unless it is a transient one, such as a leader change.
+fn log_failure(log: &platform::Throttle, (group, task): (u32, &str), refused: &Refusal) {
+    if refused.retry_after_ms == 0 && log.is_due(Duration::from_secs(60)) {
+        let reason = refused.reason().as_str_name();
+        tracing::warn!(
+            group,
+            task,
+            reason,
+            "a background task failed and will be retried"
+        );
+    }
+}

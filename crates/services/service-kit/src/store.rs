@@ -1,0 +1,301 @@
+//! The typed client for the record stores of all Raft groups.
+
+use std::sync::Arc;
+
+use config::Config;
+use keyring::Keyring;
+use ports::{RecordReplica, RecordStore};
+use prost::Message;
+use proto_api::v1::{ErrorReason, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use records::{Key, Query, QueryResult, Scan, Txn, TxnCommitted, TxnError};
+use requests::errors::{RefusalExt as _, field_invalid, internal, refusal};
+use requests::{CONTROL_GROUP, limits, validate};
+use ring::{digest, hmac};
+use tokio::sync::watch;
+
+use crate::entity::{Entity, Page, Snapshot, Stored};
+use crate::transaction::Transaction;
+
+/// How often a rule runs before a write fails with `CONFLICT`.
+const ATTEMPTS_MAX: usize = 8;
+/// The headroom for reserved records is the quota divided by this number.
+const HEADROOM_DIVISOR: u64 = 4;
+/// The length of a request's fingerprint: the cluster key's ID and a truncated HMAC.
+const FINGERPRINT_BYTES: usize = 20;
+
+/// Reads and writes entities in any Raft group. Cheap to clone.
+///
+/// Reads are linearizable. If the group has no leader, they fail with a retry hint.
+#[derive(Clone)]
+pub struct Store {
+    records: Arc<dyn RecordStore>,
+    keyring: Keyring,
+    config: watch::Receiver<Config>,
+}
+
+impl Store {
+    /// Creates a client that takes the quotas from `config`.
+    pub fn new(
+        records: Arc<dyn RecordStore>,
+        keyring: Keyring,
+        config: watch::Receiver<Config>,
+    ) -> Self {
+        Self {
+            records,
+            keyring,
+            config,
+        }
+    }
+
+    /// Returns the control group and every running cell, in ascending order.
+    pub fn groups(&self) -> Vec<u32> {
+        self.records.groups()
+    }
+
+    /// Returns this node's replica of a group, if it has one.
+    pub fn replica(&self, group: u32) -> Option<Arc<dyn RecordReplica>> {
+        self.records.replica(group)
+    }
+
+    /// Returns a view of this node's replica of the control group.
+    pub fn local_control(&self) -> Snapshot {
+        Snapshot(
+            self.replica(CONTROL_GROUP)
+                .map(|replica| replica.records())
+                .unwrap_or_default(),
+        )
+    }
+
+    /// Returns a group's quota in bytes, without the headroom for reserved records.
+    pub fn quota_bytes(&self, group: u32) -> u64 {
+        let config = &self.config.borrow().records;
+        let mib = if group == CONTROL_GROUP {
+            config.control_quota_mib
+        } else {
+            config.cell_quota_mib
+        };
+        u64::from(mib) << 20
+    }
+
+    /// Runs an untyped query. If `newer_than` is set, it first waits up to 3 s for a later revision,
+    /// which makes it a watch.
+    pub async fn query(
+        &self,
+        group: u32,
+        query: Query,
+        newer_than: Option<u64>,
+    ) -> Result<QueryResult, Refusal> {
+        self.records.query(group, query, newer_than).await
+    }
+
+    /// Returns the entity with this ID.
+    pub async fn get<E: Entity>(&self, group: u32, id: &str) -> Result<Option<Stored<E>>, Refusal> {
+        let result = self
+            .query(group, Query::Get(Key::new(E::KIND, id)), None)
+            .await?;
+        Ok(Page::decode(result)?.items.pop())
+    }
+
+    /// Returns the first entity that has this index key.
+    pub async fn find<E: Entity>(
+        &self,
+        group: u32,
+        index_key: &str,
+    ) -> Result<Option<Stored<E>>, Refusal> {
+        let scan = Scan {
+            limit: 1,
+            ..Scan::index_key(E::KIND, index_key)
+        };
+        Ok(self.scan(group, scan).await?.items.pop())
+    }
+
+    /// Returns one page of a scan.
+    pub async fn scan<E: Entity>(&self, group: u32, scan: Scan) -> Result<Page<E>, Refusal> {
+        Page::decode(self.query(group, Query::Scan(scan), None).await?)
+    }
+
+    /// Executes a client's write, and returns its response.
+    ///
+    /// `rule` reads what it needs and returns the writes and the response. It runs again if a
+    /// precondition fails. A retry with the same `request_id` returns the first response without
+    /// running the rule. The response is stored in the log, so it must not contain a secret. The
+    /// call's audit entry commits together with the writes.
+    ///
+    /// # Errors
+    /// Returns the rule's refusal, `REQUEST_ID_REUSED`, `CONFLICT`, `RECORD_QUOTA_EXCEEDED` or a
+    /// failure to reach the leader.
+    pub async fn write<R, F>(
+        &self,
+        call: &ForwardCall,
+        (group, request_id): (u32, &str),
+        rule: impl Fn() -> F,
+    ) -> Result<R, Refusal>
+    where
+        R: Message + Default,
+        F: Future<Output = Result<(Transaction, R), Refusal>>,
+    {
+        validate::request_id(request_id)?;
+        let request_id = scoped_request_id(call, request_id);
+        let attached = match call.attached_txn.is_empty() {
+            true => Txn::default(),
+            false => codec::records::decode_txn(&call.attached_txn)
+                .map_err(|error| internal(error.to_string()))?,
+        };
+        let receipt = || self.query(group, Query::Receipt(request_id.clone()), None);
+        if let Some(earlier) = receipt().await?.response {
+            return self.replay(call, &earlier);
+        }
+        for _ in 0..ATTEMPTS_MAX {
+            let (transaction, response) = match rule().await {
+                Ok(decided) => decided,
+                // The rule may have seen the effect of a concurrent attempt of the same request.
+                Err(refused) => {
+                    let earlier = receipt().await?.response.ok_or(refused)?;
+                    return self.replay(call, &earlier);
+                }
+            };
+            let mut txn = self.finish(group, transaction);
+            txn.quota_bytes += attached.bytes();
+            txn.puts.extend(attached.puts.iter().cloned());
+            txn.request_id.clone_from(&request_id);
+            txn.response = self
+                .fingerprint(self.keyring.active(), call)
+                .unwrap_or_default();
+            txn.response.extend(response.encode_to_vec());
+            match self.send(group, txn).await? {
+                Some(TxnCommitted {
+                    earlier_response: Some(earlier),
+                    ..
+                }) => return self.replay(call, &earlier),
+                Some(_) => return Ok(response),
+                None => {}
+            }
+        }
+        let message = "other requests kept changing the same records; retry after a short delay";
+        Err(refusal(ErrorReason::Conflict, message).retry(limits::RETRY_BUSY_MS))
+    }
+
+    /// Commits a transaction that no client requested, and returns the new revision. Returns `None`
+    /// if a precondition does not hold. Only its preconditions make a repeat harmless.
+    ///
+    /// # Errors
+    /// Returns `RECORD_QUOTA_EXCEEDED`, or a failure to reach the leader. After `OUTCOME_UNKNOWN`,
+    /// the transaction may have committed.
+    pub async fn commit(
+        &self,
+        group: u32,
+        transaction: Transaction,
+    ) -> Result<Option<u64>, Refusal> {
+        let committed = self.send(group, self.finish(group, transaction)).await?;
+        Ok(committed.map(|committed| committed.revision))
+    }
+
+    /// Encodes a transaction for `ForwardCall.attached_txn`, so that it commits in the same log entry
+    /// as that call's command to `group`.
+    pub fn attachment(&self, group: u32, transaction: Transaction) -> Vec<u8> {
+        codec::records::encode_txn(&self.finish(group, transaction))
+    }
+
+    /// Sets the quota of a transaction.
+    fn finish(&self, group: u32, transaction: Transaction) -> Txn {
+        let quota = self.quota_bytes(group);
+        let headroom = if transaction.is_ordinary {
+            0
+        } else {
+            quota / HEADROOM_DIVISOR
+        };
+        Txn {
+            quota_bytes: quota + headroom,
+            ..transaction.txn
+        }
+    }
+
+    async fn send(&self, group: u32, txn: Txn) -> Result<Option<TxnCommitted>, Refusal> {
+        let result = match txn.validate() {
+            Ok(()) => self.records.commit(group, txn).await?,
+            Err(invalid) => Err(invalid),
+        };
+        match result {
+            Ok(committed) => Ok(Some(committed)),
+            Err(TxnError::PreconditionFailed { .. }) => Ok(None),
+            Err(TxnError::QuotaExceeded { .. }) => {
+                let limit = self.quota_bytes(group);
+                let key = if group == CONTROL_GROUP {
+                    "control_quota_mib"
+                } else {
+                    "cell_quota_mib"
+                };
+                let message = format!(
+                    "the record store has reached its quota of {limit} bytes; delete records or raise records.{key}"
+                );
+                Err(refusal(ErrorReason::RecordQuotaExceeded, message).with("limitBytes", limit))
+            }
+            Err(error @ TxnError::TooLarge { bytes, limit }) => {
+                let refused = refusal(
+                    ErrorReason::MessageTooLarge,
+                    format!("the change is too large: {error}"),
+                );
+                Err(refused.with("bytes", bytes).with("limitBytes", limit))
+            }
+            Err(TxnError::InvalidKey) => Err(field_invalid(
+                "id",
+                "is empty, too long or contains a NUL character",
+            )),
+        }
+    }
+
+    /// Identifies a request's content. The hash is keyed, because a request can contain a password.
+    fn fingerprint(&self, key_id: keyring::KeyId, call: &ForwardCall) -> Option<Vec<u8>> {
+        let key = hmac::Key::new(
+            hmac::HMAC_SHA256,
+            &self.keyring.derive(key_id, "request fingerprint")?,
+        );
+        let mut fingerprint = [
+            &key_id.to_be_bytes(),
+            hmac::sign(&key, &call.payload).as_ref(),
+        ]
+        .concat();
+        fingerprint.truncate(FINGERPRINT_BYTES);
+        Some(fingerprint)
+    }
+
+    /// Returns the stored response of an earlier attempt, if that attempt was the same request.
+    fn replay<R: Message + Default>(
+        &self,
+        call: &ForwardCall,
+        earlier: &[u8],
+    ) -> Result<R, Refusal> {
+        let corrupt = || internal("the stored response is corrupt");
+        let (fingerprint, response) = earlier
+            .split_at_checked(FINGERPRINT_BYTES)
+            .ok_or_else(corrupt)?;
+        let key_id = keyring::KeyId::from_be_bytes(*fingerprint.first_chunk().ok_or_else(corrupt)?);
+        if self
+            .fingerprint(key_id, call)
+            .is_some_and(|own| own != fingerprint)
+        {
+            let message = "this request ID was already used for a different request; use a new one";
+            return Err(refusal(ErrorReason::RequestIdReused, message));
+        }
+        R::decode(response).map_err(|_| corrupt())
+    }
+}
+
+/// Makes a request ID specific to the method and the caller, so that no caller receives the stored
+/// response of another.
+fn scoped_request_id(call: &ForwardCall, request_id: &str) -> String {
+    let caller = call
+        .principal
+        .as_deref()
+        .map(|caller| (caller.role, &caller.account, &caller.name));
+    let (role, account, name) =
+        caller.map_or((0, "", ""), |(role, account, name)| (role, account, name));
+    let scope = format!("{}\0{role}\0{account}\0{name}", call.method);
+    let scope = digest::digest(&digest::SHA256, scope.as_bytes());
+    let hex: String = scope.as_ref()[..12]
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect();
+    format!("{hex}/{request_id}")
+}

@@ -1,0 +1,137 @@
+//! Tests of idempotent writes, conflicts, quotas and the vault.
+
+use config::Config;
+use proto_api::v1::{CloseRequest, ErrorReason, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+
+use crate::testing::{admin_call, context};
+use crate::{CONTROL_GROUP, Entity, Store, Transaction};
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Item {
+    #[prost(string, tag = "1")]
+    pub(crate) name: String,
+    #[prost(uint64, tag = "2")]
+    pub(crate) count: u64,
+    #[prost(string, tag = "3")]
+    pub(crate) padding: String,
+    #[prost(uint64, tag = "4")]
+    pub(crate) due_at_ms: u64,
+    #[prost(uint64, tag = "5")]
+    pub(crate) expires_at_ms: u64,
+}
+
+impl Entity for Item {
+    const KIND: &'static str = "item";
+
+    fn id(&self) -> String {
+        self.name.clone()
+    }
+
+    fn due_at_ms(&self) -> u64 {
+        self.due_at_ms
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        self.expires_at_ms
+    }
+}
+
+pub(crate) fn item(name: &str) -> Item {
+    Item {
+        name: name.to_owned(),
+        ..Item::default()
+    }
+}
+
+async fn increment(store: &Store, call: &ForwardCall, request_id: &str) -> Result<u64, Refusal> {
+    let rule = || async {
+        let read = store.get::<Item>(1, "n").await?;
+        tokio::task::yield_now().await;
+        let next = Item {
+            count: read.as_ref().map_or(0, |read| read.value.count) + 1,
+            ..item("n")
+        };
+        let mut writes = Transaction::default();
+        match &read {
+            Some(read) => writes.update(read, &next),
+            None => writes.create(&next),
+        };
+        Ok((writes, next))
+    };
+    Ok(store.write(call, (1, request_id), rule).await?.count)
+}
+
+#[tokio::test]
+async fn concurrent_writes_are_retried_and_repeats_return_the_first_response() {
+    let store = context(platform::memory::env(1), Config::default()).0.store;
+    let call = admin_call(&CloseRequest::default());
+    let counts =
+        futures::future::join_all(["a", "b", "a"].map(|id| increment(&store, &call, id))).await;
+    assert_eq!(counts, [Ok(1), Ok(2), Ok(1)]);
+    assert_eq!(increment(&store, &call, "b").await, Ok(2));
+}
+
+#[tokio::test]
+async fn request_id_is_specific_to_the_caller_and_the_payload() {
+    let store = context(platform::memory::env(1), Config::default()).0.store;
+    let mut call = admin_call(&CloseRequest::default());
+    increment(&store, &call, "a").await.unwrap();
+    let changed = admin_call(&CloseRequest {
+        reason: "x".into(),
+        ..CloseRequest::default()
+    });
+    assert_eq!(
+        increment(&store, &changed, "a").await.unwrap_err().reason(),
+        ErrorReason::RequestIdReused
+    );
+    call.principal.as_mut().unwrap().name = "eve".into();
+    assert_eq!(increment(&store, &call, "a").await, Ok(2));
+}
+
+#[tokio::test]
+async fn full_quota_refuses_ordinary_writes_but_not_reserved_ones() {
+    let mut config = Config::default();
+    config.records.control_quota_mib = 1;
+    let store = context(platform::memory::env(1), config).0.store;
+    let large = |name: u32| {
+        let mut writes = Transaction::default();
+        writes.put(&Item {
+            padding: "x".repeat(200_000),
+            ..item(&name.to_string())
+        });
+        writes
+    };
+    for name in 0..5 {
+        store.commit(CONTROL_GROUP, large(name)).await.unwrap();
+    }
+    let refused = store.commit(CONTROL_GROUP, large(5)).await.unwrap_err();
+    assert_eq!(refused.reason(), ErrorReason::RecordQuotaExceeded);
+    assert_eq!(store.get::<Item>(CONTROL_GROUP, "5").await, Ok(None));
+    store
+        .commit(CONTROL_GROUP, large(5).use_reserve().clone())
+        .await
+        .unwrap();
+}
+
+#[tokio::test]
+async fn vault_stores_no_plaintext_and_reads_without_a_quorum() {
+    let (context, memory) = context(platform::memory::env(1), Config::default());
+    let sealed = context.vault.seal("secret/smtp", b"hunter2");
+    assert!(
+        !sealed
+            .ciphertext
+            .windows(7)
+            .any(|window| window == b"hunter2")
+    );
+    context
+        .store
+        .commit(CONTROL_GROUP, Transaction::default().put(&sealed).clone())
+        .await
+        .unwrap();
+    memory.groups[0].set_quorum(false);
+    assert_eq!(
+        context.vault.get("secret/smtp"),
+        Ok(Some(b"hunter2".to_vec()))
+    );
+}

@@ -1,0 +1,160 @@
+//! In-memory record stores and a service context, for the unit tests of services.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use config::Config;
+use keyring::Keyring;
+use parking_lot::Mutex;
+use platform::{Env, WallClock};
+use ports::{AuditEvent, AuditLog, RecordReplica, RecordStore};
+use proto_api::rpc::Rpc;
+use proto_api::v1::{Principal, Refusal, Role};
+use proto_internal::raft::v1::ForwardCall;
+use records::{Event, Query, QueryResult, Records, Time, Txn, TxnResult};
+use requests::errors::quorum_lost;
+use tokio::sync::watch;
+
+use crate::{ServiceContext, Store, Vault};
+
+/// The record store of one group, without replication.
+pub struct MemoryGroup {
+    records: Mutex<Records>,
+    revision: watch::Sender<u64>,
+    has_quorum: AtomicBool,
+}
+
+impl MemoryGroup {
+    /// Takes the quorum away or restores it. Without one, only local reads work.
+    pub fn set_quorum(&self, has_quorum: bool) {
+        self.has_quorum.store(has_quorum, Ordering::Relaxed);
+    }
+
+    /// Appends an event to the feed, as the ACD does.
+    pub fn append_event(&self, event: Event, wall_ms: u64) {
+        let mut records = self.records.lock();
+        records.append_event(event, wall_ms);
+        self.revision.send_replace(records.revision());
+    }
+}
+
+impl RecordReplica for MemoryGroup {
+    fn records(&self) -> Records {
+        self.records.lock().clone()
+    }
+
+    fn revisions(&self) -> watch::Receiver<u64> {
+        self.revision.subscribe()
+    }
+
+    fn is_leader(&self) -> bool {
+        self.has_quorum.load(Ordering::Relaxed)
+    }
+}
+
+/// The stores of the control group and of the cells 1 and 2.
+pub struct MemoryStore {
+    /// The groups, by number.
+    pub groups: [Arc<MemoryGroup>; 3],
+    clock: Arc<dyn WallClock>,
+}
+
+impl MemoryStore {
+    fn leader(&self, group: u32) -> Result<&MemoryGroup, Refusal> {
+        let group = self.groups.get(group as usize).map(Arc::as_ref);
+        group
+            .filter(|group| group.is_leader())
+            .ok_or_else(quorum_lost)
+    }
+}
+
+#[async_trait::async_trait]
+impl RecordStore for MemoryStore {
+    fn groups(&self) -> Vec<u32> {
+        vec![0, 1, 2]
+    }
+
+    async fn query(
+        &self,
+        group: u32,
+        query: Query,
+        newer_than: Option<u64>,
+    ) -> Result<QueryResult, Refusal> {
+        let group = self.leader(group)?;
+        let mut revisions = group.revisions();
+        let newer = revisions.wait_for(|revision| newer_than.is_none_or(|known| *revision > known));
+        drop(tokio::time::timeout(std::time::Duration::from_secs(3), newer).await);
+        Ok(group.records().query(&query))
+    }
+
+    async fn commit(&self, group: u32, txn: Txn) -> Result<TxnResult, Refusal> {
+        let (group, now_ms) = (self.leader(group)?, self.clock.now_ms());
+        let mut records = group.records.lock();
+        let result = records.apply(
+            &txn,
+            Time {
+                at_ms: now_ms,
+                wall_ms: now_ms,
+            },
+        );
+        group.revision.send_replace(records.revision());
+        Ok(result)
+    }
+
+    fn replica(&self, group: u32) -> Option<Arc<dyn RecordReplica>> {
+        Some(self.groups.get(group as usize)?.clone())
+    }
+}
+
+/// Creates a context on `env`, normally `platform::memory::env`, and returns its stores too.
+pub fn context(env: Env, config: Config) -> (ServiceContext, Arc<MemoryStore>) {
+    let group = |_| {
+        Arc::new(MemoryGroup {
+            records: Mutex::default(),
+            revision: watch::Sender::new(0),
+            has_quorum: AtomicBool::new(true),
+        })
+    };
+    let memory = Arc::new(MemoryStore {
+        groups: std::array::from_fn(group),
+        clock: env.clock.clone(),
+    });
+    let (keyring, config) = (Keyring::generate(&env.random), watch::channel(config).1);
+    let store = Store::new(memory.clone(), keyring.clone(), config.clone());
+    let context = ServiceContext {
+        vault: Vault::new(env.clone(), store.clone(), keyring.clone()),
+        cluster_id: env.random.uuid(),
+        node_name: "fra-n1".to_owned(),
+        data_dir: "/data".into(),
+        stop: tokio_util::sync::CancellationToken::new(),
+        env,
+        store,
+        keyring,
+        config,
+    };
+    (context, memory)
+}
+
+/// Returns a call with `request` by the admin user `root`.
+pub fn admin_call(request: &impl Rpc) -> ForwardCall {
+    let principal = Principal {
+        role: Role::Admin.into(),
+        name: "root".to_owned(),
+        ..Principal::default()
+    };
+    ForwardCall {
+        principal: Some(Box::new(principal)),
+        ..ForwardCall::new(request)
+    }
+}
+
+/// An audit log that collects its events.
+#[derive(Default)]
+pub struct MemoryAuditLog(pub Mutex<Vec<AuditEvent>>);
+
+#[async_trait::async_trait]
+impl AuditLog for MemoryAuditLog {
+    async fn record(&self, event: AuditEvent) {
+        self.0.lock().push(event);
+    }
+}

@@ -1,0 +1,97 @@
+//! Builds a transaction from typed entities.
+
+use records::{Event, Key, Precondition, Record, Txn};
+
+use crate::entity::{Entity, Stored};
+
+/// A set of writes to one group that commit together or not at all. Each record may be written once.
+#[derive(Debug, Clone, Default)]
+pub struct Transaction {
+    pub(crate) txn: Txn,
+    /// True if the transaction writes an entity that may not use the reserved headroom.
+    pub(crate) is_ordinary: bool,
+}
+
+impl Transaction {
+    /// Returns true if the transaction has no effect.
+    pub fn is_empty(&self) -> bool {
+        let txn = &self.txn;
+        txn.puts.is_empty()
+            && txn.deletes.is_empty()
+            && txn.events.is_empty()
+            && txn.trim_feed_through == 0
+    }
+
+    /// Returns the size that counts against the limit of 1 MiB.
+    pub fn bytes(&self) -> u64 {
+        self.txn.bytes()
+    }
+
+    /// Writes an entity whether or not it exists, provided that its unique keys are free.
+    pub fn put<E: Entity>(&mut self, entity: &E) -> &mut Self {
+        let key = Key::new(E::KIND, &entity.id());
+        let unique = entity.unique_keys();
+        let unused =
+            |index_key: &String| Precondition::IndexKeyUnused(key.clone(), index_key.clone());
+        self.txn.preconditions.extend(unique.iter().map(unused));
+        self.txn.puts.push(Record {
+            index_keys: entity
+                .index_keys()
+                .into_iter()
+                .chain(unique)
+                .map(Box::from)
+                .collect(),
+            due_at_ms: entity.due_at_ms(),
+            expires_at_ms: entity.expires_at_ms(),
+            ..Record::new(key, entity.encode_to_vec())
+        });
+        self.is_ordinary |= !E::RESERVED;
+        self
+    }
+
+    /// Writes an entity that must not exist yet.
+    pub fn create<E: Entity>(&mut self, entity: &E) -> &mut Self {
+        self.require_absent::<E>(&entity.id()).put(entity)
+    }
+
+    /// Replaces an entity that must not have changed since it was read.
+    pub fn update<E: Entity>(&mut self, read: &Stored<E>, entity: &E) -> &mut Self {
+        self.require_unchanged(read).put(entity)
+    }
+
+    /// Deletes an entity if it exists.
+    pub fn delete<E: Entity>(&mut self, id: &str) -> &mut Self {
+        self.txn.deletes.push(Key::new(E::KIND, id));
+        self
+    }
+
+    /// Requires that an entity has not changed since it was read.
+    pub fn require_unchanged<E: Entity>(&mut self, read: &Stored<E>) -> &mut Self {
+        let key = Key::new(E::KIND, &read.value.id());
+        self.txn
+            .preconditions
+            .push(Precondition::Revision(key, read.revision));
+        self
+    }
+
+    /// Requires that no entity has this ID.
+    pub fn require_absent<E: Entity>(&mut self, id: &str) -> &mut Self {
+        self.txn
+            .preconditions
+            .push(Precondition::Absent(Key::new(E::KIND, id)));
+        self
+    }
+
+    /// Appends an event to the group's feed.
+    pub fn event(&mut self, event: Event) -> &mut Self {
+        self.txn.events.push(event);
+        self
+    }
+
+    /// Lets the transaction use the reserved headroom. This is for changes that must work when the
+    /// store is full, such as disabling a user.
+    pub fn use_reserve(&mut self) -> &mut Self {
+        self.is_ordinary = false;
+        self
+    }
+}
