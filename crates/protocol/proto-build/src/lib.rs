@@ -54,7 +54,7 @@ pub fn public_package(package: &str, others: &[&str]) -> Result<PathBuf> {
     std::fs::write(&all, descriptors.encode_to_vec())?;
     descriptors
         .file
-        .retain(|file| file.package() == package || others.contains(&file.package()));
+        .retain(|file| file.package() != "google.protobuf");
     let mut config = prost_build::Config::new();
     if package != API_PACKAGE {
         config.extern_path(format!(".{API_PACKAGE}"), "::proto_api::v1");

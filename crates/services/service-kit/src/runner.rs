@@ -181,7 +181,7 @@ impl Runner {
             positions: Mutex::default(),
         });
         let (running, stop) = (runner.clone(), context.stop.clone());
-        let task = async move { drop(stop.run_until_cancelled(running.run()).await) };
+        let task = async move { stop.run_until_cancelled(running.run()).await };
         context.env.edge.spawn("service runner", task).detach();
         runner
     }
@@ -306,9 +306,9 @@ impl Runner {
     }
 
     async fn run_timer(&self, group: u32, replica: &dyn RecordReplica, timer: &dyn Timer) {
+        let log = &platform::Throttle::default();
         let (mut firing, mut running) =
             (FuturesUnordered::new(), BTreeMap::<Key, Arc<Record>>::new());
-        let log = &platform::Throttle::default();
         loop {
             let (records, now_ms) = (replica.records(), self.context.env.clock.now_ms());
             let due = records
