@@ -216,7 +216,11 @@ impl Edge {
     pub(crate) async fn unary<R: Rpc>(&self, request: Request<R>) -> Result<R::Response, Status> {
         let table = self.full_method_table();
         let method = table.get(R::PATH).expect("the method is declared");
-        let result = self.call(method, encode(request.get_ref()), request.metadata());
+        let result = self.call(
+            method,
+            encode(request.get_ref()),
+            (request.metadata(), ports::Caller::default()),
+        );
         decode_response(result.await).map_err(requests::errors::status)
     }
 }
