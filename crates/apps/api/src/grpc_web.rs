@@ -16,16 +16,17 @@ use tonic::{Request, Status, Streaming};
 /// The prefix of all gRPC-Web content types.
 const GRPC_WEB: &str = "application/grpc-web";
 
-/// Request extension that marks a gRPC-Web request, whose body was complete before it was sent.
+/// Request extension that marks a gRPC-Web or Connect request, whose body may be complete before it is
+/// sent.
 #[derive(Debug, Clone, Copy)]
-struct GrpcWebMarker;
+pub(crate) struct HalfDuplex;
 
 /// Tags a request if its content type is gRPC-Web. Must run before the translation to gRPC, after
 /// which browser requests look like any other.
 pub(crate) fn tag_grpc_web<B>(mut request: HttpRequest<B>) -> HttpRequest<B> {
     let kind = request.headers().get(CONTENT_TYPE);
     if kind.is_some_and(|kind| kind.as_bytes().starts_with(GRPC_WEB.as_bytes())) {
-        request.extensions_mut().insert(GrpcWebMarker);
+        request.extensions_mut().insert(HalfDuplex);
     }
     request
 }
@@ -43,7 +44,7 @@ pub(crate) struct InboundStream<I> {
 /// Returns the inbound message stream of a streaming request.
 pub(crate) fn inbound_stream<T>(request: Request<Streaming<T>>) -> InboundStream<Streaming<T>> {
     InboundStream {
-        is_grpc_web: request.extensions().get::<GrpcWebMarker>().is_some(),
+        is_grpc_web: request.extensions().get::<HalfDuplex>().is_some(),
         inbound: request.into_inner(),
         is_exhausted: false,
     }

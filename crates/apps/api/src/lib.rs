@@ -12,6 +12,7 @@
 //! run time, this crate reaches the rest of the system through the traits in `ports`. Leader
 //! discovery is in `forward`, and business rules are in `acd`.
 
+mod connect;
 pub mod edge;
 mod grpc_web;
 #[cfg(test)]

@@ -21,6 +21,7 @@ use tonic_web::GrpcWebLayer;
 
 use self::cors::OriginFilterLayer;
 use self::decode_errors::DecodeErrorsLayer;
+pub(crate) use self::rpcs::receive_limit;
 use crate::edge::Edge;
 
 /// An error building the routes, caused by an invalid embedded protobuf schema.
@@ -64,6 +65,7 @@ pub fn routes(
             tracer: edge.tracer().clone(),
         })
         .layer(GrpcWebLayer::new())
+        .layer(crate::connect::ConnectLayer::new(methods.schemas()))
         .layer(OriginFilterLayer::new(origins));
     Ok(Routes::from(router).prepare())
 }

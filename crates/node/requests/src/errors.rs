@@ -12,6 +12,7 @@ use std::time::Duration;
 use mutants::mutant;
 use proto_api::v1::{ErrorReason, Refusal};
 use tonic::Status;
+use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic_types::{ErrorDetails, StatusExt};
 
 use crate::limits;
@@ -21,6 +22,13 @@ pub use codes::code;
 
 /// The `domain` field of every `google.rpc.ErrorInfo` that this API returns.
 pub const ERROR_DOMAIN: &str = "antiphon";
+/// The response header or trailer that repeats a refusal's reason, for clients that cannot decode
+/// `google.rpc.ErrorInfo`.
+pub const REASON_HEADER: &str = "antiphon-reason";
+/// The binary response header or trailer that repeats a refusal's text for the customer, in UTF-8.
+pub const CUSTOMER_TEXT_HEADER: &str = "antiphon-customer-text-bin";
+/// The metadata key for a refusal's text for the customer.
+pub const CUSTOMER_TEXT_KEY: &str = "customerText";
 /// The metadata key for the leader in a `NOT_LEADER` refusal. The value is a node ID between nodes,
 /// and a node name for clients.
 const LEADER_KEY: &str = "leader";
@@ -43,12 +51,23 @@ pub fn reason_text(reason: ErrorReason) -> &'static str {
 /// Converts a refusal into a gRPC status with `ErrorInfo` and, if it has a retry hint, `RetryInfo`.
 pub fn status(refusal: Refusal) -> Status {
     let reason = refusal.reason();
+    let mut headers = MetadataMap::new();
+    headers.insert(
+        REASON_HEADER,
+        MetadataValue::from_static(reason_text(reason)),
+    );
+    if let Some(text) = refusal.metadata.get(CUSTOMER_TEXT_KEY) {
+        headers.insert_bin(
+            CUSTOMER_TEXT_HEADER,
+            MetadataValue::from_bytes(text.as_bytes()),
+        );
+    }
     let mut details = ErrorDetails::new();
     details.set_error_info(reason_text(reason), ERROR_DOMAIN, refusal.metadata);
     if refusal.retry_after_ms > 0 {
         details.set_retry_info(Some(Duration::from_millis(refusal.retry_after_ms)));
     }
-    Status::with_error_details(code(reason), refusal.message, details)
+    Status::with_error_details_and_metadata(code(reason), refusal.message, details, headers)
 }
 
 /// Builder methods that add metadata and a retry hint to a refusal.

@@ -18,7 +18,10 @@ use crate::grpc_web::tag_grpc_web;
 
 /// The response headers that carry the gRPC status. Browsers hide them from scripts unless they are
 /// explicitly exposed.
-const EXPOSED_HEADERS: [HeaderName; 3] = [
+const EXPOSED_HEADERS: [HeaderName; 6] = [
+    HeaderName::from_static(requests::errors::REASON_HEADER),
+    HeaderName::from_static(requests::errors::CUSTOMER_TEXT_HEADER),
+    HeaderName::from_static("retry-after"),
     HeaderName::from_static("grpc-status"),
     HeaderName::from_static("grpc-message"),
     HeaderName::from_static("grpc-status-details-bin"),

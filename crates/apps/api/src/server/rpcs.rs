@@ -56,7 +56,7 @@ pub(super) fn add_routes(mut router: AxumRouter, edge: &Edge, methods: &MethodTa
 }
 
 /// Returns the maximum size in bytes of a request to the RPC at `path`.
-pub(super) fn receive_limit(path: &str) -> usize {
+pub(crate) fn receive_limit(path: &str) -> usize {
     match path.trim_start_matches('/').starts_with(CLUSTER_SERVICE) {
         true => limits::RECEIVE_CLUSTER_BYTES_MAX,
         false => limits::RECEIVE_BYTES_MAX,

@@ -1,0 +1,176 @@
+//! Converts messages between JSON and protobuf, and splits streams into messages.
+
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use http_body_util::BodyExt as _;
+use prost::Message as _;
+use prost_reflect::{DynamicMessage, MessageDescriptor, SerializeOptions};
+use proto_api::v1::ErrorReason;
+use requests::errors::{RefusalExt as _, internal, refusal, status};
+use tonic::Status;
+use tonic::codegen::http::HeaderMap;
+use tonic::service::AxumBody;
+
+/// The length of an envelope's prefix, which Connect and gRPC share: one byte of flags and the
+/// message's length as a big-endian 32-bit number.
+pub(super) const PREFIX_BYTES: usize = 5;
+/// The flag of the envelope that ends a Connect stream.
+pub(super) const END_STREAM: u8 = 0b10;
+/// Maximum number of characters quoted from a JSON parser's error, which can contain input.
+const PARSE_ERROR_CHARS_MAX: usize = 200;
+
+/// The encoding of the messages in a Connect call.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Encoding {
+    Json,
+    Proto,
+}
+
+impl Encoding {
+    pub(super) fn content_type(self, streaming: bool) -> &'static str {
+        match (self, streaming) {
+            (Self::Json, false) => "application/json",
+            (Self::Proto, false) => "application/proto",
+            (Self::Json, true) => "application/connect+json",
+            (Self::Proto, true) => "application/connect+proto",
+        }
+    }
+
+    /// Converts a request to protobuf. An empty body is an empty message, and unknown JSON fields are
+    /// refused.
+    pub(super) fn decode(
+        self,
+        descriptor: &MessageDescriptor,
+        message: Bytes,
+    ) -> Result<Bytes, Status> {
+        if matches!(self, Self::Proto) || message.is_empty() {
+            return Ok(message);
+        }
+        let mut json = serde_json::Deserializer::from_slice(&message);
+        let parsed = DynamicMessage::deserialize(descriptor.clone(), &mut json);
+        let parsed = parsed
+            .and_then(|parsed| json.end().map(|()| parsed))
+            .map_err(|error| {
+                let problem: String = error
+                    .to_string()
+                    .chars()
+                    .take(PARSE_ERROR_CHARS_MAX)
+                    .collect();
+                malformed(format!(
+                    "the body is not a valid {} in JSON: {problem}",
+                    descriptor.name()
+                ))
+            })?;
+        Ok(parsed.encode_to_vec().into())
+    }
+
+    /// Converts a response from protobuf. JSON includes the fields that have their default value.
+    pub(super) fn encode(
+        self,
+        descriptor: &MessageDescriptor,
+        message: Bytes,
+    ) -> Result<Bytes, Status> {
+        if matches!(self, Self::Proto) {
+            return Ok(message);
+        }
+        let failed = |error: &dyn std::fmt::Display| {
+            status(internal(format!(
+                "cannot convert the response to JSON: {error}"
+            )))
+        };
+        let message =
+            DynamicMessage::decode(descriptor.clone(), message).map_err(|error| failed(&error))?;
+        let mut json = serde_json::Serializer::new(Vec::new());
+        let options = SerializeOptions::new().skip_default_fields(false);
+        message
+            .serialize_with_options(&mut json, &options)
+            .map_err(|error| failed(&error))?;
+        Ok(json.into_inner().into())
+    }
+}
+
+fn malformed(message: impl Into<String>) -> Status {
+    status(refusal(ErrorReason::MessageMalformed, message))
+}
+
+fn too_large(limit: usize) -> Status {
+    let message = format!("the request is too large: a request can have at most {limit} bytes");
+    status(refusal(ErrorReason::MessageTooLarge, message).with("limitBytes", limit))
+}
+
+/// Prefixes a message with its flags and length.
+pub(super) fn envelope(flags: u8, message: &[u8]) -> Bytes {
+    let mut framed = BytesMut::with_capacity(PREFIX_BYTES + message.len());
+    framed.put_u8(flags);
+    framed.put_u32(message.len() as u32);
+    framed.put_slice(message);
+    framed.freeze()
+}
+
+/// Reads a body of at most `limit` bytes.
+pub(super) async fn read_whole(body: AxumBody, limit: usize) -> Result<Bytes, Status> {
+    let mut reader = Envelopes::new(body, limit);
+    match reader.fill(limit + 1).await? {
+        true => Err(too_large(limit)),
+        false => Ok(reader.buffer.freeze()),
+    }
+}
+
+/// Reads the messages of a stream.
+pub(super) struct Envelopes {
+    body: AxumBody,
+    buffer: BytesMut,
+    /// The maximum size of a message in bytes.
+    limit: usize,
+    /// The body's trailers, once it has ended.
+    pub(super) trailers: HeaderMap,
+}
+
+impl Envelopes {
+    pub(super) fn new(body: AxumBody, limit: usize) -> Self {
+        Self {
+            body,
+            buffer: BytesMut::new(),
+            limit,
+            trailers: HeaderMap::new(),
+        }
+    }
+
+    /// Returns the next message, or `None` at the end of the body.
+    pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Status> {
+        let truncated = || {
+            malformed("each message on a stream needs a zero byte and its 32-bit length in front")
+        };
+        if !self.fill(PREFIX_BYTES).await? {
+            return if self.buffer.is_empty() {
+                Ok(None)
+            } else {
+                Err(truncated())
+            };
+        }
+        let (flags, length) = (self.buffer.get_u8(), self.buffer.get_u32() as usize);
+        if flags == 0 && length > self.limit {
+            return Err(too_large(self.limit));
+        }
+        if flags != 0 || !self.fill(length).await? {
+            return Err(truncated());
+        }
+        Ok(Some(self.buffer.split_to(length).freeze()))
+    }
+
+    /// Reads until the buffer has `length` bytes. Returns false if the body ends first.
+    async fn fill(&mut self, length: usize) -> Result<bool, Status> {
+        while self.buffer.len() < length {
+            let Some(frame) = self.body.frame().await else {
+                return Ok(false);
+            };
+            match frame
+                .map_err(|error| Status::from_error(error.into()))?
+                .into_data()
+            {
+                Ok(data) => self.buffer.extend_from_slice(&data),
+                Err(frame) => self.trailers = frame.into_trailers().unwrap_or_default(),
+            }
+        }
+        Ok(true)
+    }
+}

@@ -1,0 +1,184 @@
+//! Generates an OpenAPI 3.1 document from the protobuf descriptors.
+//!
+//! Each RPC is a POST operation, and each message is a schema that follows the protobuf JSON mapping.
+
+use prost_reflect::{
+    DescriptorPool, FieldDescriptor, FileDescriptor, Kind, MessageDescriptor, MethodDescriptor,
+};
+use proto_api::rpc::{RpcInfo, Schema};
+use serde_json::{Map, Value, json};
+
+/// Returns the document for the RPCs of `schemas`, whose descriptors are in `pool`.
+pub(super) fn document(pool: &DescriptorPool, schemas: &[&Schema]) -> Value {
+    let mut components = Map::from_iter([("Error".to_owned(), error_schema())]);
+    let (mut paths, mut tags) = (Map::new(), Vec::new());
+    for service in pool.services() {
+        tags.push(json!({"name": service.name(), "description": comment(&service.parent_file(), service.path())}));
+        for method in service.methods() {
+            let path = format!("/{}/{}", service.full_name(), method.name());
+            if let Some(rpc) = schemas
+                .iter()
+                .flat_map(|schema| schema.rpcs)
+                .find(|rpc| rpc.path == path)
+            {
+                paths.insert(
+                    path,
+                    json!({"post": operation(&method, rpc, &mut components)}),
+                );
+            }
+        }
+    }
+    json!({
+        "openapi": "3.1.0",
+        "info": {
+            "title": "Antiphon",
+            "version": env!("CARGO_PKG_VERSION"),
+            "description": "Every RPC of Antiphon as HTTP/JSON, by the Connect protocol.",
+        },
+        "tags": tags,
+        "paths": paths,
+        "components": {
+            "schemas": components,
+            "securitySchemes": {"bearer": {"type": "http", "scheme": "bearer"}},
+        },
+    })
+}
+
+fn operation(
+    method: &MethodDescriptor,
+    rpc: &RpcInfo,
+    components: &mut Map<String, Value>,
+) -> Value {
+    let mut description = comment(&method.parent_file(), method.path());
+    if rpc.streaming {
+        description += "\n\nThis is a stream: each JSON message follows one byte of flags and its length as a \
+                        big-endian 32-bit number.";
+    }
+    let roles: Vec<_> = rpc.roles.iter().map(|role| role.as_str_name()).collect();
+    let content_type = super::Encoding::Json.content_type(rpc.streaming);
+    let mut content = |message| json!({content_type: {"schema": reference(&message, components)}});
+    let (request, response) = (content(method.input()), content(method.output()));
+    let service = method.parent_service().name();
+    json!({
+        "operationId": format!("{service}_{}", method.name()),
+        "tags": [service],
+        "description": description,
+        "security": if rpc.public { json!([]) } else { json!([{"bearer": []}]) },
+        "x-roles": roles,
+        "x-scope": rpc.scope,
+        "x-streaming": rpc.streaming,
+        "requestBody": {"required": true, "content": request},
+        "responses": {
+            "200": {"description": "The call succeeded.", "content": response},
+            "default": {
+                "description": "The call failed.",
+                "content": {"application/json": {"schema": {"$ref": "#/components/schemas/Error"}}},
+            },
+        },
+    })
+}
+
+/// Returns a reference to a message's schema, and adds that schema if it is missing.
+fn reference(message: &MessageDescriptor, components: &mut Map<String, Value>) -> Value {
+    let name = message.full_name();
+    if !components.contains_key(name) {
+        // The placeholder ends the recursion for a message that contains itself.
+        components.insert(name.to_owned(), Value::Null);
+        let property = |field: FieldDescriptor| {
+            (
+                field.json_name().to_owned(),
+                field_schema(&field, components),
+            )
+        };
+        let properties: Map<_, _> = message.fields().map(property).collect();
+        let schema = json!({
+            "type": "object",
+            "description": comment(&message.parent_file(), message.path()),
+            "properties": properties,
+            "additionalProperties": false,
+        });
+        components.insert(name.to_owned(), schema);
+    }
+    json!({"$ref": format!("#/components/schemas/{name}")})
+}
+
+fn field_schema(field: &FieldDescriptor, components: &mut Map<String, Value>) -> Value {
+    let mut schema = match field.kind() {
+        Kind::Message(entry) if field.is_map() => {
+            let values = kind_schema(entry.map_entry_value_field().kind(), components);
+            json!({"type": "object", "additionalProperties": values})
+        }
+        kind if field.is_list() => json!({"type": "array", "items": kind_schema(kind, components)}),
+        kind => kind_schema(kind, components),
+    };
+    let mut description = comment(&field.parent_file(), field.path());
+    if let Some(oneof) = field
+        .containing_oneof()
+        .filter(|oneof| !oneof.is_synthetic())
+    {
+        let names: Vec<_> = oneof
+            .fields()
+            .map(|field| field.json_name().to_owned())
+            .collect();
+        description += &format!(
+            "\n\nAt most one of these fields is set: {}.",
+            names.join(", ")
+        );
+    }
+    schema["description"] = description.into();
+    schema
+}
+
+fn kind_schema(kind: Kind, components: &mut Map<String, Value>) -> Value {
+    match kind {
+        Kind::Message(message) => reference(&message, components),
+        Kind::Enum(values) => {
+            let names: Vec<_> = values
+                .values()
+                .map(|value| value.name().to_owned())
+                .collect();
+            json!({"type": "string", "enum": names})
+        }
+        Kind::String => json!({"type": "string"}),
+        Kind::Bytes => json!({"type": "string", "format": "byte"}),
+        Kind::Bool => json!({"type": "boolean"}),
+        Kind::Double | Kind::Float => json!({"type": "number"}),
+        Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => {
+            json!({"type": "integer", "format": "int32"})
+        }
+        Kind::Uint32 | Kind::Fixed32 => {
+            json!({"type": "integer", "minimum": 0, "maximum": u32::MAX})
+        }
+        // JavaScript numbers cannot hold 64 bits, so these are strings.
+        Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => {
+            json!({"type": "string", "pattern": "^-?[0-9]{1,19}$"})
+        }
+        Kind::Uint64 | Kind::Fixed64 => json!({"type": "string", "pattern": "^[0-9]{1,20}$"}),
+    }
+}
+
+fn error_schema() -> Value {
+    let text = |description: &str| json!({"type": "string", "description": description});
+    json!({
+        "type": "object",
+        "required": ["code", "message"],
+        "properties": {
+            "code": text("The Connect error code, such as `not_found`."),
+            "message": text("A description of the error, for developers and operators."),
+            "reason": text("The stable reason, such as `CONVERSATION_NOT_FOUND`."),
+            "customerText": text("Text to show the customer, if there is any."),
+            "metadata": {"type": "object", "additionalProperties": {"type": "string"}},
+            "retryAfterMs": {"type": "integer", "description": "If present, retry with the same request ID after this delay."},
+            "details": {"type": "array", "items": {"type": "object"}},
+        },
+    })
+}
+
+/// Returns the comment above the element at `path`.
+fn comment(file: &FileDescriptor, path: &[i32]) -> String {
+    let source = file.file_descriptor_proto().source_code_info.as_ref();
+    let location = source.and_then(|source| source.location.iter().find(|at| at.path == path));
+    location
+        .map(|at| at.leading_comments().replace("\n ", "\n").trim().to_owned())
+        .unwrap_or_default()
+}
