@@ -7,6 +7,7 @@
 mod admin;
 mod drain;
 mod frozen;
+mod login;
 mod metrics;
 mod offers;
 mod operator;

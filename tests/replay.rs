@@ -7,9 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
-use tokio::process::Command;
 
-use crate::support::{TIMEOUT, TestCluster, binary};
+use crate::support::{TIMEOUT, TestCluster, antiphon};
 
 /// Arguments for eight times human typing speed, at which the replay lasts long enough to kill all
 /// three nodes in turn.
@@ -101,7 +100,7 @@ async fn verify_cluster(cluster: &mut TestCluster) -> anyhow::Result<()> {
 
 /// Runs `antiphon verify` and returns its JSON report. Fails if verification does not pass.
 async fn run_verify(arguments: &[&str]) -> anyhow::Result<Value> {
-    let mut command = Command::new(binary());
+    let mut command = antiphon();
     let command = command
         .arg("verify")
         .args(arguments)

@@ -15,7 +15,7 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
-use crate::support::{CommandOutput, TIMEOUT, binary, temp_dir};
+use crate::support::{CommandOutput, TIMEOUT, binary, isolate, temp_dir};
 
 /// An empty working directory and free ports.
 struct Machine {
@@ -48,6 +48,7 @@ impl Machine {
     /// Builds a command that inherits a umask with which every file would be public.
     fn command(&self, line: &str) -> Command {
         let mut command = Command::new("sh");
+        isolate(&mut command);
         command.args(["-c", "umask 0 && exec \"$0\" \"$@\""]);
         command.arg(binary()).args(line.split_whitespace());
         command.current_dir(self.dir.path()).stdin(Stdio::null());

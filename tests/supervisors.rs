@@ -13,10 +13,9 @@ use client::api::{self, ErrorReason};
 use client::{AgentSession, AgentSessionEvent, Client};
 use serde_json::Value;
 use testkit::cluster::ClusterSetup;
-use tokio::process::Command;
 
 use crate::support::people::{self, opening, reason, refusal};
-use crate::support::{CommandOutput, TestCluster, binary, data, wait_until, with_timeout};
+use crate::support::{CommandOutput, TestCluster, antiphon, data, wait_until, with_timeout};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn supervisor_actions_on_any_node_reach_agents() -> anyhow::Result<()> {
@@ -51,7 +50,7 @@ struct TestSupervisor {
 impl TestSupervisor {
     async fn run(&self, line: &str) -> anyhow::Result<CommandOutput> {
         let (command, quoted) = line.split_once(" --reason ").unwrap_or((line, ""));
-        let mut run = Command::new(binary());
+        let mut run = antiphon();
         run.args(command.split_whitespace());
         if !quoted.is_empty() {
             run.args(["--reason", quoted]);

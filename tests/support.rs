@@ -5,6 +5,7 @@
 pub mod people;
 pub mod raw;
 
+use std::cell::RefCell;
 use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -31,6 +32,32 @@ pub fn binary() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_antiphon"))
 }
 
+thread_local! {
+    /// The admin token of the cluster that this thread's test has started.
+    static ADMIN_TOKEN: RefCell<Option<String>> = const { RefCell::new(None) };
+}
+
+/// Returns the admin token of this test's `TestCluster`, if it has one.
+pub fn admin_token() -> Option<String> {
+    ADMIN_TOKEN.with_borrow(Clone::clone)
+}
+
+/// Builds an `antiphon` command that authenticates as an admin of this test's `TestCluster`.
+pub fn antiphon() -> Command {
+    let mut command = Command::new(binary());
+    isolate(&mut command);
+    command.envs(admin_token().map(|token| ("ANTIPHON_TOKEN", token)));
+    command
+}
+
+/// Hides the developer's own contexts and credentials from a command.
+pub fn isolate(command: &mut Command) {
+    for name in ["ADDR", "TOKEN", "CONTEXT", "CA_FILE"] {
+        command.env_remove(format!("ANTIPHON_{name}"));
+    }
+    command.env_remove("HOME").env_remove("XDG_CONFIG_HOME");
+}
+
 /// The exit code and output of a finished command.
 #[derive(Debug)]
 pub struct CommandOutput {
@@ -52,7 +79,7 @@ impl CommandOutput {
 
 /// Runs an `antiphon` command to completion, with no stdin for confirmation prompts.
 pub async fn run(arguments: &[&str]) -> anyhow::Result<CommandOutput> {
-    let mut command = Command::new(binary());
+    let mut command = antiphon();
     command.args(arguments).stdin(Stdio::null());
     command.kill_on_drop(true);
     let ended = with_timeout(&arguments.join(" "), command.output()).await??;
@@ -93,14 +120,15 @@ impl TestCluster {
     pub async fn start_with(setup: ClusterSetup) -> anyhow::Result<Self> {
         let dir = temp_dir()?;
         let cluster = LocalCluster::start(binary(), dir.path(), &setup).await?;
+        ADMIN_TOKEN.set(Some(cluster.token.clone()));
         Ok(Self { cluster, _dir: dir })
     }
 
-    /// Returns a client that prefers the node at index `at` and fails over to the others.
+    /// Returns an admin client that prefers the node at index `at` and fails over to the others.
     pub fn client_at(&self, at: usize) -> anyhow::Result<Client> {
         let mut addresses = self.cluster.addresses();
         addresses.rotate_left(at);
-        Ok(Client::connect(addresses, Options::default())?)
+        Ok(Client::connect(addresses, Options::default())?.with_token(&self.cluster.token)?)
     }
 
     /// Returns the number of conversations answered so far, from the first node that responds, or 0
@@ -157,7 +185,7 @@ impl TestCluster {
 
     /// Starts a replay of the test dialogues against all three nodes.
     pub fn replay(&self, arguments: &[&str]) -> anyhow::Result<RunningReplay> {
-        let child = Command::new(binary())
+        let child = antiphon()
             .arg("replay")
             .args([data("dialogues-en.jsonl"), data("dialogues-zh.jsonl")])
             .args(["--addr", &self.cluster.addresses().join(",")])
@@ -188,6 +216,7 @@ impl DerefMut for TestCluster {
 
 impl Drop for TestCluster {
     fn drop(&mut self) {
+        ADMIN_TOKEN.set(None);
         if std::thread::panicking() {
             eprintln!("{}", self.cluster.logs());
         }

@@ -166,6 +166,7 @@ impl<'r> ScenarioRun<'r> {
             .await?;
         let checker = Checker::real_time();
         let load = LoadGenerator::new(scenario, &checker, &options.dialogues);
+        load.shared().authenticate(cluster.token.clone());
         let monitor = ClusterMonitor::new(network.observer.env(), &checker, &scenario.cell());
         let api = cluster.nodes[leader].api.clone();
         let near = addresses(&cluster, scenario);

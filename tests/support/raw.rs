@@ -10,23 +10,25 @@ use client::api::{
 };
 use grpc::api::v1::agent_service_client::AgentServiceClient;
 use grpc::api::v1::conversation_service_client::ConversationServiceClient;
+use testkit::bearer::{AuthChannel, with_token};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Endpoint;
 use tonic::{Status, Streaming};
 
-use super::with_timeout;
+use super::{admin_token, with_timeout};
 
 /// The default HTTP/2 window size. A small window limits how much data is in flight to a client
 /// that does not read.
 const WINDOW_BYTES: u32 = 65_535;
 
-/// Connects to one node.
-pub async fn connect(address: &str) -> anyhow::Result<Channel> {
+/// Connects to one node of this test's cluster, as an admin.
+pub async fn connect(address: &str) -> anyhow::Result<AuthChannel> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))?
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(WINDOW_BYTES);
-    Ok(endpoint.connect().await?)
+    let token = admin_token().context("this test has no cluster")?;
+    Ok(with_token(endpoint.connect().await?, &token))
 }
 
 /// A raw conversation stream.
@@ -40,7 +42,7 @@ pub struct RawConversationStream {
 impl RawConversationStream {
     /// Opens a stream and sends `first` as its first message, without reading a response.
     pub async fn open(
-        channel: Channel,
+        channel: AuthChannel,
         first: stream_conversation_request::Request,
     ) -> Result<Self, Status> {
         let (requests, request_queue) = mpsc::channel(8);
@@ -62,7 +64,7 @@ impl RawConversationStream {
 
     /// Opens a read-only stream of a conversation from its beginning, and reads the server's
     /// initial welcome message.
-    pub async fn observe(channel: Channel, conversation_id: &str) -> anyhow::Result<Self> {
+    pub async fn observe(channel: AuthChannel, conversation_id: &str) -> anyhow::Result<Self> {
         let mut attached = Self::open(channel, begin(conversation_id, 0, true)).await?;
         let first = attached.next().await?.context("the stream ended")?;
         anyhow::ensure!(
@@ -114,7 +116,7 @@ pub struct RawAgentSession {
 impl RawAgentSession {
     /// Connects an additional device for an agent that is signed in, and reads only the server's
     /// initial welcome message.
-    pub async fn open(channel: Channel, agent: &str, device: &str) -> anyhow::Result<Self> {
+    pub async fn open(channel: AuthChannel, agent: &str, device: &str) -> anyhow::Result<Self> {
         let (requests, request_queue) = mpsc::channel(8);
         let hello = agent_session_request::Request::Hello(api::LogInRequest {
             agent: agent.to_owned(),

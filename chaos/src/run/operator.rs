@@ -109,12 +109,13 @@ impl ScenarioRun<'_> {
     /// Runs an `antiphon` command against all nodes and returns its exit code, or `None` if it did
     /// not finish.
     async fn command(&self, args: &[&str]) -> Option<i32> {
-        let addresses = self.injector.cluster.addresses().join(",");
+        let addresses = self.injector.cluster.urls();
         let mut command = self
             .network
             .observer_placement()
             .run(&self.options.antiphon);
         command.args(args).args(["--addr", &addresses]);
+        command.env("ANTIPHON_TOKEN", &self.injector.cluster.token);
         command.stdin(Stdio::null()).kill_on_drop(true);
         let ended = timeout(COMMAND_TIMEOUT, command.output()).await;
         ended.ok()?.ok()?.status.code()

@@ -43,8 +43,7 @@ impl ScenarioRun<'_> {
     /// Verifies every replica, first online and then offline from its files.
     pub(super) async fn verify_replicas(&mut self) {
         let alive = self.injector.alive();
-        let api = |at: &usize| self.injector.cluster.nodes[*at].api.clone();
-        let addresses = alive.iter().map(api).collect::<Vec<_>>().join(",");
+        let addresses = self.injector.cluster.urls();
         let placement = self.network.observer_placement();
         let args = ["verify", "--addr", &addresses];
         // Online verification requires all replicas to be running.
@@ -71,6 +70,7 @@ impl ScenarioRun<'_> {
 
     async fn run_verify(&mut self, placement: &NodeLocation, what: &str, args: &[&str]) {
         let mut command = placement.run(&self.options.antiphon);
+        command.env("ANTIPHON_TOKEN", &self.injector.cluster.token);
         command.args(args).stdin(Stdio::null()).kill_on_drop(true);
         match timeout(VERIFY_TIMEOUT, command.output()).await {
             Ok(Ok(out)) if out.status.success() => {

@@ -6,6 +6,7 @@
 
 mod agent;
 mod cluster;
+mod login;
 mod replay;
 mod routing;
 mod supervisor;
@@ -22,6 +23,7 @@ pub use cluster::{
     LayoutApplyArgs, LayoutArgs, LayoutCommand, NodeCommand, NodeRemoveArgs, NodesArgs, ResumeArgs,
     SiteCommand, SiteReplaceArgs, SitesArgs, SpoolArgs, SpoolCommand, SpoolDropArgs,
 };
+pub use login::{ContextArgs, ContextCommand, LoginArgs, LogoutArgs, WhoamiArgs};
 pub use replay::{ReplayArgs, ReplaySpeed};
 pub use routing::{
     EvaluateArgs, IntentsArgs, IntentsCommand, RoutingCommand, RoutingConfigArgs, ShiftArgs,
@@ -36,8 +38,7 @@ pub use tools::{
     ReportByArg, ReportOutput, SupportBundleArgs, WhatifArgs,
 };
 
-/// The default API address: the first node on this machine.
-const DEFAULT_ADDR: &str = "127.0.0.1:7400";
+use crate::contexts::Token;
 
 /// An open-source, multi-region contact center server.
 #[derive(Debug, Parser)]
@@ -77,6 +78,16 @@ pub enum Command {
     /// This is a last resort. Without --accept-data-loss, the command only shows what this node's
     /// data contains.
     Recover(RecoverArgs),
+    /// Sign in to a cluster and save the session in a context.
+    ///
+    /// The context becomes the current one, so later commands need no --addr and no token.
+    Login(LoginArgs),
+    /// End the session of a context and delete its saved token.
+    Logout(LogoutArgs),
+    /// Show which user or API key the CLI authenticates as.
+    Whoami(WhoamiArgs),
+    /// List, select and remove contexts: saved cluster addresses and sessions.
+    Context(ContextArgs),
     /// Show the health of the cluster, its sites and its queues.
     ///
     /// Exits with code 3 if the cluster is degraded, recovering or down.
@@ -142,12 +153,35 @@ pub enum Command {
     Version(VersionArgs),
 }
 
-/// The addresses used to connect to a cluster.
-#[derive(Clone, Debug, Args)]
+/// The addresses and credentials used to connect to a cluster.
+#[derive(Clone, Debug, Default, Args)]
 pub struct AddrArgs {
     /// Comma-separated API addresses of cluster nodes, in order of preference.
-    #[arg(long, env = "ANTIPHON_ADDR", default_value = DEFAULT_ADDR, value_delimiter = ',', value_name = "HOST:PORT")]
+    ///
+    /// Defaults to the context's addresses, or to `127.0.0.1:7400`. Only a loopback address uses
+    /// plain text by default. Prefix an address with `https://` or `http://` to choose.
+    #[arg(
+        long,
+        env = "ANTIPHON_ADDR",
+        value_delimiter = ',',
+        value_name = "HOST:PORT"
+    )]
     pub addr: Vec<String>,
+    /// API key or other bearer token. Defaults to the token that `antiphon login` saved.
+    #[arg(
+        long,
+        env = "ANTIPHON_TOKEN",
+        hide_env_values = true,
+        value_name = "TOKEN"
+    )]
+    pub token: Option<Token>,
+    /// Context to use instead of the current one.
+    #[arg(long, env = "ANTIPHON_CONTEXT", value_name = "NAME")]
+    pub context: Option<String>,
+    /// PEM file of CA certificates for verifying the nodes. Defaults to the context's, or to the
+    /// system's.
+    #[arg(long, env = "ANTIPHON_CA_FILE", value_name = "FILE")]
+    pub ca_file: Option<PathBuf>,
 }
 
 /// Options shared by the commands that connect to a cluster.

@@ -14,8 +14,8 @@ use client::{CallError, CallErrorKind, Client, Options};
 use platform::Executor;
 use tokio::time::{Instant, sleep};
 
-use crate::args::{DrillArgs, DrillCommand, DrillEndArgs, DrillSiteArgs, OutputFormat};
-use crate::connection::CliConnection;
+use crate::args::{AddrArgs, DrillArgs, DrillCommand, DrillEndArgs, DrillSiteArgs, OutputFormat};
+use crate::connection::{CliConnection, Target};
 use crate::error::{CliError, Exit};
 use crate::local::ShutdownSignals;
 use crate::terminal::{Terminal, current_user};
@@ -134,8 +134,8 @@ async fn run_site_drill(args: DrillSiteArgs, terminal: Terminal) -> Result<Exit,
     let site_addresses =
         DrillNodes::addresses(&drill_nodes.isolated).chain(other_addresses.iter().cloned());
     let (via_others, via_site) = (
-        probe_client(other_addresses.clone())?,
-        probe_client(site_addresses)?,
+        probe_client(&args.conn.nodes, other_addresses.clone())?,
+        probe_client(&args.conn.nodes, site_addresses)?,
     );
     let site = &args.site;
     let seconds = args.duration.as_secs();
@@ -273,13 +273,17 @@ async fn status(client: &Client) -> Result<GetStatusResponse, CliError> {
 
 /// Creates a client with a long timeout that uses only these addresses, in order of preference. It
 /// sees what customers of those nodes see.
-fn probe_client(addresses: impl IntoIterator<Item = String>) -> Result<Client, CliError> {
+fn probe_client(
+    args: &AddrArgs,
+    addresses: impl IntoIterator<Item = String>,
+) -> Result<Client, CliError> {
     let options = Options {
         call_budget: CALL_TIMEOUT,
         learn_endpoints: false,
         ..Options::default()
     };
-    Ok(Client::connect(addresses, options)?)
+    let addresses: Vec<String> = addresses.into_iter().collect();
+    Target::from_args(args)?.connect_to(&addresses, options)
 }
 
 /// Prints each failover of a Raft group that the site led as it happens, and adds the group to

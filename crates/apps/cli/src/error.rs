@@ -288,6 +288,16 @@ fn hint_from_reason(error: &CallError) -> Option<&'static str> {
         (ErrorReason::Unspecified, CallErrorKind::Unreachable) => {
             "antiphon dev to start a local cluster, or --addr HOST:PORT to connect to a running node"
         }
+        (ErrorReason::Unauthenticated | ErrorReason::TokenExpired, _) => {
+            "antiphon login, or set ANTIPHON_TOKEN to a valid API key"
+        }
+        (ErrorReason::PermissionDenied, _) => {
+            "antiphon whoami, then antiphon login as a user whose role allows this"
+        }
+        (ErrorReason::SecondFactorRequired, _) => "the same command with --totp CODE",
+        (ErrorReason::IdentityProviderUnavailable, _) => {
+            "antiphon login --user NAME, to sign in with a password"
+        }
         (ErrorReason::ConversationNotFound, _) => "antiphon conversation list",
         (ErrorReason::QueueNotFound, _) => "antiphon queue list",
         (ErrorReason::AgentNotFound, _) => "antiphon agent list",

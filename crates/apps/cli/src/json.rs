@@ -3,20 +3,38 @@
 //! Field names are the schema's names in lowerCamelCase, and unset fields appear with their default
 //! values. `replay` defines its own JSON output.
 
+use std::sync::LazyLock;
+
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, SerializeOptions};
+use proto_api::rpc::Schema;
 
 use crate::error::CliError;
 
-const PACKAGE: &str = "antiphon.api.v1";
+/// The public packages, in the order in which they are searched for a message name.
+const SCHEMAS: [&Schema; 4] = [
+    &proto_api::v1::SCHEMA,
+    &auth::v1::SCHEMA,
+    &audit::v1::SCHEMA,
+    &webhooks::v1::SCHEMA,
+];
 
-/// Converts an API message to JSON. `name` is the message's name in the schema, without the
-/// package.
+static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
+    let mut pool = DescriptorPool::new();
+    for schema in SCHEMAS {
+        let added = pool.decode_file_descriptor_set(schema.descriptors);
+        added.expect("the compiled descriptors are valid");
+    }
+    pool
+});
+
+/// Converts an API message to JSON. `name` is the message's name in the schema, with or without
+/// the package.
 pub fn to_value<M: Message>(name: &str, message: &M) -> Result<serde_json::Value, CliError> {
     let convert = || -> anyhow::Result<serde_json::Value> {
-        let pool = DescriptorPool::decode(proto_api::DESCRIPTORS)?;
-        let descriptor = pool
-            .get_message_by_name(&format!("{PACKAGE}.{name}"))
+        let in_package = |it: &&Schema| POOL.get_message_by_name(&format!("{}.{name}", it.package));
+        let descriptor = (SCHEMAS.iter().find_map(in_package))
+            .or_else(|| POOL.get_message_by_name(name))
             .ok_or_else(|| anyhow::anyhow!("message {name} is not in the API schema"))?;
         let dynamic = DynamicMessage::decode(descriptor, message.encode_to_vec().as_slice())?;
         let options = SerializeOptions::new().skip_default_fields(false);

@@ -12,6 +12,7 @@ mod archive;
 mod args;
 mod cell;
 mod connection;
+mod contexts;
 mod conversation;
 mod date;
 mod drain;
@@ -22,6 +23,7 @@ mod json;
 mod layout;
 mod local;
 mod log;
+mod login;
 mod man;
 mod node;
 mod permissions;
@@ -148,6 +150,10 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
             let conn = CliConnection::from_args(&args.conn)?;
             status::run(&conn, &args, terminal).await
         }
+        Command::Login(args) => login::login(args).await,
+        Command::Logout(args) => login::logout(args).await,
+        Command::Whoami(args) => login::whoami(args).await,
+        Command::Context(args) => contexts::run(args),
         Command::Routing(args) => routing::run(args, terminal).await,
         Command::Intents(args) => intents::run(args).await,
         Command::Verify(args) => verify::run(&args, terminal).await,

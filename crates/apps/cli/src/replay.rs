@@ -37,7 +37,7 @@ use player::DialogueOutcome;
 use stats::{ReplayStats, ReplaySummary};
 
 use crate::args::{OutputFormat, ReplayArgs};
-use crate::connection::CliConnection;
+use crate::connection::{CliConnection, Target};
 use crate::error::{CliError, Exit};
 use crate::terminal::Terminal;
 
@@ -56,7 +56,8 @@ pub async fn run(args: ReplayArgs, terminal: Terminal) -> Result<Exit, CliError>
     let output = args.conn.output;
     let dialogues = dialogue::read(&args.files)?;
     confirm_if_customers_present(&args, terminal).await?;
-    let played = replay(args, &dialogues, terminal).await;
+    let clients = ReplayClients::connect(&Target::from_args(&args.conn.nodes)?).await?;
+    let played = replay(args, clients, &dialogues, terminal).await;
     let summary = played.map_err(|error| match error.downcast::<CallError>() {
         Ok(refused) => CliError::from(refused),
         Err(error) => CliError::from(error),
@@ -73,11 +74,12 @@ pub async fn run(args: ReplayArgs, terminal: Terminal) -> Result<Exit, CliError>
 
 async fn replay(
     args: ReplayArgs,
+    clients: ReplayClients,
     dialogues: &[Arc<Dialogue>],
     terminal: Terminal,
 ) -> anyhow::Result<ReplaySummary> {
     let executor = Executor::new("replay", tokio::runtime::Handle::current());
-    let context = Arc::new(set_up(&args, terminal, &executor, dialogues).await?);
+    let context = Arc::new(set_up(&args, clients, terminal, &executor, dialogues).await?);
     let began = Instant::now();
     let played = play_all(
         &context,
@@ -128,11 +130,11 @@ async fn confirm_if_customers_present(
 
 async fn set_up(
     args: &ReplayArgs,
+    clients: ReplayClients,
     terminal: Terminal,
     executor: &Executor,
     dialogues: &[Arc<Dialogue>],
 ) -> anyhow::Result<ReplayContext> {
-    let clients = ReplayClients::connect(&args.conn.nodes.addr).await?;
     let request = api::GetRoutingConfigRequest { version: 0 };
     let active = clients
         .reader

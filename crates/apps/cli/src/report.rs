@@ -31,7 +31,7 @@ const FORMULA_STARTS: [char; 12] = [
 
 pub async fn run(args: HistoricalReportArgs) -> Result<Exit, CliError> {
     let conn = CliConnection {
-        client: connect(&args.nodes.addr)?,
+        client: connect(&args.nodes)?,
         output: OutputFormat::Table,
     };
     let method = ServiceLevelMethod::from_args(&args)?;

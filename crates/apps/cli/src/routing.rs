@@ -110,7 +110,7 @@ fn version_not_found(version: u64, active: u64) -> CliError {
 async fn check(conn: &ConnectionArgs, file: &Path) -> Result<Exit, CliError> {
     let toml = read(file)?;
     let request = api::CheckRoutingConfigRequest { toml: toml.clone() };
-    let operator = connect_without_retries(&conn.nodes.addr)?.operator();
+    let operator = connect_without_retries(&conn.nodes)?.operator();
     let (checked, is_online) = match operator.check_routing_config(request).await {
         Ok(checked) => (checked, true),
         Err(error) if error.is_retryable() => {
@@ -379,6 +379,8 @@ mod tests {
         let conn = ConnectionArgs {
             nodes: crate::args::AddrArgs {
                 addr: vec!["127.0.0.1:1".to_owned()],
+                token: Some("unused".to_owned().into()),
+                ..Default::default()
             },
             output: OutputFormat::Table,
         };

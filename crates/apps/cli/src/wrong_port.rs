@@ -4,13 +4,14 @@
 
 use std::sync::Arc;
 
-use clap::{ArgMatches, CommandFactory as _};
+use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _};
 use futures::future::join_all;
 use platform::Network;
 use platform::real::Tcp;
 use server::{PortKind, identify_port};
 
-use crate::args::Cli;
+use crate::args::{AddrArgs, Cli};
+use crate::connection::Target;
 use crate::error::{CliError, Exit};
 
 /// The reason codes that a call can fail with when something other than a node's API accepts it.
@@ -45,13 +46,16 @@ pub async fn explain(failure: CliError) -> CliError {
     }
 }
 
-/// Returns the values of the innermost subcommand's `--addr`.
+/// Returns the addresses that the innermost subcommand connects to.
 fn addresses(matches: &ArgMatches) -> Vec<String> {
     match matches.subcommand() {
         Some((_, inner)) => addresses(inner),
+        None if matches.try_get_many::<String>("addr").is_err() => Vec::new(),
         None => {
-            let values = matches.try_get_many::<String>("addr").ok().flatten();
-            values.into_iter().flatten().cloned().collect()
+            let args = AddrArgs::from_arg_matches(matches).ok();
+            let target = args.and_then(|args| Target::from_args(&args).ok());
+            let endpoints = |it: Target| it.addresses.iter().map(|one| it.endpoint(one)).collect();
+            target.map(endpoints).unwrap_or_default()
         }
     }
 }

@@ -42,6 +42,7 @@ use crate::builder::{NodeDeps, build_node, spawn_config_watcher};
 #[derive(Clone)]
 pub struct Node {
     running: Arc<RunningNode>,
+    cluster_key: keyring::Keyring,
 }
 
 /// The components of a running node that are needed to inspect it and shut it down.
@@ -146,6 +147,11 @@ impl Node {
         let deadline_ms = self.running.live.subscribe().borrow().drain.deadline_ms;
         let deadline = Duration::from_millis(deadline_ms);
         self.running.drain(deadline).await;
+    }
+
+    /// Returns the cluster key, from which in-process harnesses create their admin tokens.
+    pub fn cluster_key(&self) -> &keyring::Keyring {
+        &self.cluster_key
     }
 
     /// Returns the node's write-ahead log, for tests that inspect it.
@@ -279,6 +285,7 @@ async fn start(
     let listeners = bind(config, env).await?;
     let storage = open(config, env, &listeners.advertised, archive).await?;
     let dir = storage.dir.clone();
+    let cluster_key = storage.keyring.clone();
     let running = build_node((config, env), (listeners, storage), telemetry, deps, stop).await?;
     spawn_config_watcher(env, &running);
     replace::spawn_tasks(
@@ -289,7 +296,10 @@ async fn start(
         running.forwarder.clone(),
         running.stop.token().clone(),
     );
-    Ok(Node { running })
+    Ok(Node {
+        running,
+        cluster_key,
+    })
 }
 
 /// Fails if the open file limit is too low for a node, and warns if it is too low for

@@ -150,6 +150,9 @@ fn misspelled_env_section_is_reported_and_unrelated_vars_are_ignored() {
         "ANTIPHON_PORT_7400_TCP_ADDR",
         "ANTIPHON_ADDR",
         "ANTIPHON_CONFIG",
+        "ANTIPHON_TOKEN",
+        "ANTIPHON_CONTEXT",
+        "ANTIPHON_CA_FILE",
     ] {
         assert!(LayeredConfig::load(&with_var(name)).is_ok(), "{name}");
     }

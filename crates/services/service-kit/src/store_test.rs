@@ -73,6 +73,22 @@ async fn concurrent_writes_are_retried_and_repeats_return_the_first_response() {
 }
 
 #[tokio::test]
+async fn write_that_always_conflicts_is_refused_with_a_retry_hint() {
+    let store = context(platform::memory::env(1), Config::default()).0.store;
+    let call = admin_call(&CloseRequest::default());
+    increment(&store, &call, "a").await.unwrap();
+    let create_again = || async {
+        let mut writes = Transaction::default();
+        writes.create(&item("n"));
+        Ok((writes, item("n")))
+    };
+    let refused = store.write(&call, (1, "b"), create_again).await;
+    let refused = refused.err().unwrap();
+    assert_eq!(refused.reason(), ErrorReason::Conflict);
+    assert!(refused.retry_after_ms > 0);
+}
+
+#[tokio::test]
 async fn request_id_is_specific_to_the_caller_and_the_payload() {
     let store = context(platform::memory::env(1), Config::default()).0.store;
     let mut call = admin_call(&CloseRequest::default());

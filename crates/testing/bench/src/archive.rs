@@ -135,8 +135,13 @@ async fn measure(
         memory,
         left_after_s,
         disk_bytes_each,
-        leader_node: look_up(&cluster.nodes[leader].api, &load.account, &ids).await?,
-        other_node: look_up(follower, &load.account, &ids).await?,
+        leader_node: look_up(
+            (&cluster.nodes[leader].api, &cluster.token),
+            &load.account,
+            &ids,
+        )
+        .await?,
+        other_node: look_up((follower, &cluster.token), &load.account, &ids).await?,
     })
 }
 
@@ -157,7 +162,7 @@ async fn run_conversations(
     leader: usize,
     args: &BenchArchiveArgs,
 ) -> anyhow::Result<(Vec<ClosedConversation>, Vec<MemorySample>)> {
-    let channels = load::connect(&cluster.nodes[leader].api, CONNECTIONS).await?;
+    let channels = load::connect((&cluster.nodes[leader].api, &cluster.token), CONNECTIONS).await?;
     let count = u64::from(args.conversations);
     let began = Instant::now();
     let due = |number: u64| {
@@ -337,7 +342,7 @@ fn is_message(item: &api::TranscriptItem) -> bool {
 
 /// Times sequential lookups of the sampled conversations, in a scattered order.
 async fn look_up(
-    at: &str,
+    at: (&str, &str),
     account: &str,
     ids: &[ClosedConversation],
 ) -> anyhow::Result<LookupLatencies> {

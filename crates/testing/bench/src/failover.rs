@@ -35,10 +35,17 @@ pub async fn measure(cluster: &mut LocalCluster, streams: u32) -> anyhow::Result
     let leader = cluster.leader(START_TIMEOUT).await?;
     let victim = (leader + 1) % cluster.nodes.len();
     let address = cluster.nodes[victim].api.clone();
-    let opened = load::open(&address, &account, 0, usize::try_from(streams)?).await?;
+    let opened = load::open(
+        (&address, &cluster.token),
+        &account,
+        0,
+        usize::try_from(streams)?,
+    )
+    .await?;
     let mut addresses = cluster.addresses();
     addresses.rotate_left(victim);
-    let customers = Client::connect(addresses, Options::default())?.customer();
+    let client = Client::connect(addresses, Options::default())?;
+    let customers = client.with_token(&cluster.token)?.customer();
     eprintln!("attaching {streams} streams to {address}, then killing that node");
     let attach =
         |one: &load::OpenedConversation| customers.stream_conversation(&one.conversation_id, 0);

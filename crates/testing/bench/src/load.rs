@@ -19,11 +19,12 @@ use grpc::api::v1::conversation_service_client::ConversationServiceClient;
 use hyper_util::rt::TokioIo;
 use platform::real::Tcp;
 use platform::{AbortOnDrop, Executor, Network as _};
+use testkit::bearer::{AuthChannel, with_token};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
-use tonic::transport::{Channel, Endpoint, Uri};
+use tonic::transport::{Endpoint, Uri};
 
 use crate::closed_loop::ClosedLoop;
 
@@ -37,7 +38,7 @@ const SETUP_CONCURRENCY: usize = 128;
 const SETUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A `ConversationService` client on a single connection.
-pub type ConversationStub = ConversationServiceClient<Channel>;
+pub type ConversationStub = ConversationServiceClient<AuthChannel>;
 
 /// A conversation opened for the benchmark.
 #[derive(Clone, Debug)]
@@ -61,12 +62,12 @@ pub type ReaderTasks = Vec<AbortOnDrop<()>>;
 
 /// Opens `count` conversations without an initial message, for customers numbered from `first`.
 pub async fn open(
-    address: &str,
+    (address, token): (&str, &str),
     account: &str,
     first: usize,
     count: usize,
 ) -> anyhow::Result<Vec<OpenedConversation>> {
-    let channels = Arc::new(connect(address, count.div_ceil(2_500)).await?);
+    let channels = Arc::new(connect((address, token), count.div_ceil(2_500)).await?);
     let opening = (first..first + count).map(|at| {
         let mut stub = ConversationStub::new(channels[at % channels.len()].clone());
         let request = api::OpenRequest {
@@ -93,12 +94,12 @@ pub async fn open(
 
 /// Attaches one stream to each conversation.
 pub async fn attach(
-    address: &str,
+    (address, token): (&str, &str),
     conversations: Vec<OpenedConversation>,
     observe: bool,
 ) -> anyhow::Result<Vec<AttachedStream>> {
     let connections = conversations.len().div_ceil(STREAMS_PER_CONNECTION);
-    let channels = Arc::new(connect(address, connections).await?);
+    let channels = Arc::new(connect((address, token), connections).await?);
     let attaching = conversations.into_iter().enumerate().map(|(at, opened)| {
         let stub = ConversationStub::new(channels[at / STREAMS_PER_CONNECTION].clone());
         async move {
@@ -111,8 +112,11 @@ pub async fn attach(
 }
 
 /// Opens `connections` connections (at least one) with the same TCP transport that the servers use,
-/// as a gateway in front of them would.
-pub async fn connect(address: &str, connections: usize) -> anyhow::Result<Vec<Channel>> {
+/// as a gateway in front of them would. Every request carries `token`.
+pub async fn connect(
+    (address, token): (&str, &str),
+    connections: usize,
+) -> anyhow::Result<Vec<AuthChannel>> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
     let mut channels = Vec::new();
     for _ in 0..connections.max(1) {
@@ -121,7 +125,10 @@ pub async fn connect(address: &str, connections: usize) -> anyhow::Result<Vec<Ch
             let to = to.clone();
             async move { Tcp.dial(&to).await.map(TokioIo::new) }
         });
-        channels.push(endpoint.connect_with_connector(connector).await?);
+        channels.push(with_token(
+            endpoint.connect_with_connector(connector).await?,
+            token,
+        ));
     }
     Ok(channels)
 }

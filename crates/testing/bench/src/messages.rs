@@ -95,7 +95,13 @@ async fn measure_both(
     let (other, third) = ((leader + 1) % nodes, (leader + 2) % nodes);
     let count = usize::try_from(args.conversations)?;
     eprintln!("opening {count} conversations");
-    let opened = load::open(&cluster.nodes[leader].api, &account, 0, count).await?;
+    let opened = load::open(
+        (&cluster.nodes[leader].api, &cluster.token),
+        &account,
+        0,
+        count,
+    )
+    .await?;
     let mut bench = MessagesBench {
         args,
         executor,
@@ -140,14 +146,24 @@ impl MessagesBench<'_> {
             "attaching writers to {} and observers to {}",
             nodes[writers_at].name, nodes[observers_at].name
         );
-        let writers = load::attach(&nodes[writers_at].api, self.opened.clone(), false).await?;
+        let writers = load::attach(
+            (&nodes[writers_at].api, &self.cluster.token),
+            self.opened.clone(),
+            false,
+        )
+        .await?;
         let observed: Vec<OpenedConversation> = self
             .opened
             .iter()
             .step_by(OBSERVER_STRIDE)
             .cloned()
             .collect();
-        let observers = load::attach(&nodes[observers_at].api, observed, true).await?;
+        let observers = load::attach(
+            (&nodes[observers_at].api, &self.cluster.token),
+            observed,
+            true,
+        )
+        .await?;
         let cursors: Vec<u64> = self.opened.iter().map(|opened| opened.cursor).collect();
         let (closed_loop, readers) =
             load::spawn_writers(self.executor, writers, &cursors, self.next);

@@ -96,7 +96,7 @@ pub async fn with_cluster<T>(
 /// conversations start in the first cell.
 pub async fn apply_limits(cluster: &LocalCluster, limits: BenchLimits) -> anyhow::Result<String> {
     let client = client::Client::connect(cluster.addresses(), client::Options::default())?;
-    let operator = client.operator();
+    let operator = client.with_token(&cluster.token)?.operator();
     let config = operator
         .get_routing_config(api::GetRoutingConfigRequest { version: 0 })
         .await?;

@@ -15,10 +15,19 @@ use server::dev::{DevCluster, DevOptions, dev};
 use server::{Node, TimingProfile};
 use tokio::time::timeout;
 
+use crate::credentials::{current_admin_token, use_cluster_of};
+
 /// The default test timeout: one minute of virtual time, well above every internal deadline.
 pub(crate) const WAIT: Duration = Duration::from_secs(60);
 
+/// Returns a client that authenticates as an admin of the cluster that the test started last.
 pub(crate) fn client_of(env: &Env, addresses: &[String]) -> Client {
+    let client = anonymous_client_of(env, addresses);
+    client.with_token(&current_admin_token()).unwrap()
+}
+
+/// Returns a client without a credential. `Client::with_token` adds one.
+pub(crate) fn anonymous_client_of(env: &Env, addresses: &[String]) -> Client {
     let (network, random, executor) = (env.network.clone(), env.random.fork(), env.edge.clone());
     let seams = ClientDeps {
         dial: Arc::new(move |address: String| {
@@ -57,6 +66,7 @@ pub(crate) async fn formed_with(env: &Env, options: DevOptions) -> DevCluster {
 
 /// Waits until every node is ready to serve clients.
 pub(crate) async fn wait_ready(dev: &DevCluster) {
+    use_cluster_of(&dev.nodes()[0]);
     timeout(WAIT, dev.ready())
         .await
         .expect("three nodes form a cluster");

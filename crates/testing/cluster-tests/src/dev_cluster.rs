@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use forward::link;
 use grpc::api::v1::cluster_service_client::ClusterServiceClient;
 use grpc::api::v1::supervisor_service_client::SupervisorServiceClient;
 use platform::Env;
@@ -18,12 +17,15 @@ use server::{Node, run};
 use tokio::time::{Instant, timeout};
 use tonic::Streaming;
 
+use crate::credentials::{admin_channel, use_cluster_of};
+
 pub(super) async fn formed(env: &Env) -> DevCluster {
     let options = DevOptions {
         port: 0,
         ..DevOptions::default()
     };
     let dev = dev(env.clone(), options).await.unwrap();
+    use_cluster_of(&dev.nodes()[0]);
     timeout(Duration::from_secs(20), dev.ready())
         .await
         .expect("three nodes form a cluster");
@@ -31,9 +33,7 @@ pub(super) async fn formed(env: &Env) -> DevCluster {
 }
 
 pub(super) async fn status(env: &Env, node: &Node) -> GetStatusResponse {
-    let channel = link::connect(env.network.clone(), node.addresses().api.to_string(), None)
-        .await
-        .unwrap();
+    let channel = admin_channel(env, node).await;
     ClusterServiceClient::new(channel)
         .get_status(GetStatusRequest {})
         .await
@@ -112,9 +112,9 @@ async fn every_node_lists_agents_of_all_sites_once_all_cells_run() {
         let dev = formed(&env).await;
         let whole = timeout(Duration::from_secs(20), dev.all_cells_running());
         whole.await.expect("all cells are running");
-        for address in dev.api_addresses() {
-            let channel = link::connect(env.network.clone(), address, None).await;
-            let mut supervisor = SupervisorServiceClient::new(channel.unwrap());
+        for node in dev.nodes() {
+            let channel = admin_channel(&env, node).await;
+            let mut supervisor = SupervisorServiceClient::new(channel);
             let listed = supervisor.list_agents(ListAgentsRequest::default()).await;
             assert_eq!(listed.unwrap().into_inner().agents.len(), 40, "{seed}");
         }
@@ -229,13 +229,12 @@ async fn node_without_replica_serves_realtime_stats_from_any_surviving_replica()
     let (own, expected) = (own.stats.unwrap(), expected.stats.unwrap());
     assert!(!own.queues.is_empty() && own.applied_index > 0, "{own:?}");
     assert_eq!(own.queues.len(), expected.queues.len());
-    let api = fourth.addresses().api.to_string();
-    let channel = link::connect(env.network.clone(), api, None).await;
+    let channel = admin_channel(&env, &fourth).await;
     let request = WatchRealtimeStatsRequest {
         interval_ms: 250,
         ..WatchRealtimeStatsRequest::default()
     };
-    let mut service = SupervisorServiceClient::new(channel.unwrap());
+    let mut service = SupervisorServiceClient::new(channel);
     let mut stream = service
         .watch_realtime_stats(request)
         .await

@@ -6,6 +6,7 @@
 //! hint of each reason. Other error details are tested in `requests::errors` and in the state machines'
 //! own tests.
 
+mod access;
 mod agents;
 mod archives;
 mod cluster;
@@ -18,9 +19,10 @@ mod supervisors;
 use std::collections::{BTreeSet, HashMap};
 use std::fmt::Debug;
 use std::future::Future;
+use std::path::Path;
 
 use RetryHint::{Final, Retryable};
-use Trigger::{BlackBox, Scenario, Unreachable};
+use Trigger::{BlackBox, Component, Scenario, Unreachable};
 use platform::{Env, memory};
 use proto_api::v1::{ErrorReason as R, StreamEnded};
 use server::dev::{DevCluster, DevOptions};
@@ -60,6 +62,9 @@ enum Trigger {
     /// By a black-box test, given as its file path, source text and function name. The source must
     /// mention the reason.
     BlackBox(&'static str, &'static str, &'static str),
+    /// By a test of another subject, because it needs special setup. A test file under this path,
+    /// relative to `crates/`, must mention the reason.
+    Component(&'static str),
     /// By nothing that a client can send, with an explanation.
     Unreachable(&'static str),
 }
@@ -92,6 +97,7 @@ scenes! {
     Forming, bootstrap_and_join_refusals, cluster::trigger_reasons;
     NetworkIsolation, quorum_loss_refusals, outages::trigger_reasons;
     Archives, archive_failure_refusals, archives::trigger_reasons;
+    Access, credential_and_record_refusals, access::trigger_reasons;
     InjectedState, injected_state_refusals, injected::trigger_reasons;
 }
 
@@ -171,6 +177,17 @@ rows! {
     // The refusal includes the next opening time, and clients do not retry automatically.
     QueueClosed, FailedPrecondition, Final, Staff;
     ConversationFull, FailedPrecondition, Final, Archives;
+    Unauthenticated, Unauthenticated, Final, Access;
+    TokenExpired, Unauthenticated, Final, Access;
+    PermissionDenied, PermissionDenied, Final, Access;
+    SecondFactorRequired, Unauthenticated, Final, (Component("services/auth"));
+    IdentityProviderUnavailable, Unavailable, Final, (Component("services/auth"));
+    JoinTokenInvalid, Unauthenticated, Final, (Component("testing/cluster-tests"));
+    NotFound, NotFound, Final, Access;
+    AlreadyExists, AlreadyExists, Final, Access;
+    Conflict, Aborted, Retryable, (Component("services/service-kit"));
+    RecordQuotaExceeded, ResourceExhausted, Final, (Component("services/service-kit"));
+    RequestTimeout, DeadlineExceeded, Retryable, (Component("apps/api"));
 }
 
 const DEFECT: &str = "only returned for cases that the types allow but no code produces, such as a response of the \
@@ -232,6 +249,20 @@ async fn run_scenario(scene: Scene, scenario: impl Future<Output = ObservedReaso
     );
 }
 
+/// Returns true if test code under `path` mentions `reason`, as a variant or by its name.
+fn is_tested_in(path: &Path, reason: R) -> bool {
+    if let Ok(mut entries) = std::fs::read_dir(path) {
+        return entries.any(|entry| is_tested_in(&entry.unwrap().path(), reason));
+    }
+    let source = std::fs::read_to_string(path).unwrap_or_default();
+    let is_test_file = path.to_string_lossy().ends_with("_test.rs");
+    let tests = match is_test_file || source.contains("#[tokio::test") {
+        true => source.rsplit("mod tests {").next().unwrap_or_default(),
+        false => source.split("mod tests {").nth(1).unwrap_or_default(),
+    };
+    tests.contains(&format!("::{reason:?}")) || tests.contains(client::reason_name(reason))
+}
+
 #[test]
 fn every_error_reason_has_one_row_with_a_trigger() {
     let schema = include_str!("../../../../proto/antiphon/api/v1/common.proto");
@@ -256,6 +287,13 @@ fn every_error_reason_has_one_row_with_a_trigger() {
                 assert!(
                     text.contains(&format!("ErrorReason::{reason:?}")),
                     "{file}: {reason:?}"
+                );
+            }
+            Component(path) => {
+                let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+                assert!(
+                    is_tested_in(&crates.join(path), *reason),
+                    "{path}: {reason:?}"
                 );
             }
             Unreachable(why) => assert_eq!(*reason, R::Internal, "{why}"),

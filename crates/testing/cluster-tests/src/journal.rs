@@ -6,7 +6,6 @@ use std::time::Duration;
 use bootstrap::{InitOptions, init};
 use bytes::Bytes;
 use config::Config;
-use forward::link;
 use grpc::api::v1::cluster_service_client::ClusterServiceClient;
 use platform::Env;
 use platform::memory::{self, ManualClock, MemoryDisk};
@@ -15,6 +14,8 @@ use server::{Node, run};
 use storage::{GroupId, GroupLog, LogRecord};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
+
+use crate::credentials::admin_channel;
 
 const DAY_MS: u64 = 86_400_000;
 const MIB: u64 = 1 << 20;
@@ -120,10 +121,7 @@ async fn fill(node: &Node) {
 }
 
 async fn journal_status(env: &Env, node: &Node) -> JournalView {
-    let address = node.addresses().api.to_string();
-    let channel = link::connect(env.network.clone(), address, None)
-        .await
-        .unwrap();
+    let channel = admin_channel(env, node).await;
     let answer = ClusterServiceClient::new(channel)
         .get_status(GetStatusRequest {})
         .await

@@ -16,6 +16,7 @@ mod archive_repair;
 mod archiving;
 mod control_lost;
 mod conversations;
+mod credentials;
 mod dev_cluster;
 mod divergence;
 mod drain;

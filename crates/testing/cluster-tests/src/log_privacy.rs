@@ -1,18 +1,17 @@
-//! Tests that logs, status and support bundles never contain customer or agent text, or access
-//! tokens.
+//! Tests that logs, status and support bundles never contain customer or agent text, access
+//! tokens or passwords.
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use auth::v1::{CreateApiKeyRequest, CreateVisitorTokenRequest, GetIdentityRequest, SignInRequest};
 use client::api::{
     CloseRequest, ListQueuesRequest, OpenRequest, PauseQueueRequest, RateRequest,
     ResumeQueueRequest, SendRequest,
 };
 use client::{Client, TransferDestination};
 use config::LogFormat;
-use grpc::api::v1::conversation_service_client::ConversationServiceClient;
-use hyper_util::rt::TokioIo;
 use node_admin::ProcessHandles;
 use parking_lot::Mutex;
 use platform::{Env, memory};
@@ -20,13 +19,12 @@ use server::dev::DevOptions;
 use telemetry::log::{LogOptions, subscriber};
 use testkit::canaries::{CANARIES, encodings, find_canaries};
 use tokio::time::timeout;
-use tonic::transport::{Endpoint, Uri};
-use tonic::{Code, Request};
 
 use crate::conversations::{
-    accept_by_any, addresses_leader_last, client_of, formed, formed_with, open_conversation,
-    open_conversation_as, read_until, start_agent_sessions,
+    accept_by_any, addresses_leader_last, anonymous_client_of, client_of, formed, formed_with,
+    open_conversation, open_conversation_as, read_until, start_agent_sessions,
 };
+use crate::credentials::current_admin_token;
 use crate::divergence::{halted, wait_for_hash_chain};
 
 /// The most verbose log filter. It also names the dependencies that are filtered out by default.
@@ -77,7 +75,7 @@ pub(crate) async fn dialogue(env: &Env, customers: &Client, agents: &Client) {
         reason,
         comment,
         refused,
-        _,
+        ..,
     ] = CANARIES;
     let sessions = start_agent_sessions(agents);
     let open = OpenRequest {
@@ -148,25 +146,49 @@ async fn run_supervisor_actions(client: &Client, (first, second): (&str, &str)) 
     supervisor.resume_queue(resume).await.unwrap();
 }
 
-/// Makes a call that carries a canary token and is refused.
-async fn call_with_token(env: &Env, address: &str) {
-    let (network, address) = (env.network.clone(), address.to_owned());
-    let connector = tower::service_fn(move |_: Uri| {
-        let (network, address) = (network.clone(), address.clone());
-        async move { network.dial(&address).await.map(TokioIo::new) }
-    });
-    let channel = Endpoint::from_static("http://node").connect_with_connector_lazy(connector);
-    let mut request = Request::new(client::api::GetTranscriptRequest {
-        conversation_id: "c1-999999".to_owned(),
-        ..Default::default()
-    });
-    let token = format!("Bearer {}", CANARIES[9]).parse().unwrap();
-    request.metadata_mut().insert("authorization", token);
-    let status = ConversationServiceClient::new(channel)
-        .get_transcript(request)
-        .await
-        .unwrap_err();
-    assert_eq!(status.code(), Code::NotFound, "{status}");
+/// Presents canary tokens and passwords, which are refused, and then real credentials. Returns the
+/// tokens that the cluster issued.
+async fn use_credentials(env: &Env, addresses: &[String]) -> Vec<String> {
+    let (token, password) = (CANARIES[9], CANARIES[10]);
+    let (anonymous, admin) = (
+        anonymous_client_of(env, addresses),
+        client_of(env, addresses),
+    );
+    let forged = anonymous.with_token(token).unwrap();
+    let sign_in = |password: &str| SignInRequest {
+        name: "admin".to_owned(),
+        password: password.to_owned(),
+        ..SignInRequest::default()
+    };
+    let visit = |identity_jwt: &str| CreateVisitorTokenRequest {
+        account: "web-us".to_owned(),
+        identity_jwt: identity_jwt.to_owned(),
+        ..CreateVisitorTokenRequest::default()
+    };
+    let create_key = CreateApiKeyRequest {
+        name: "crm".to_owned(),
+        scopes: vec!["cluster:read".to_owned()],
+        ..CreateApiKeyRequest::default()
+    };
+    let issued = [
+        admin.call(create_key).await.unwrap().key,
+        anonymous.call(visit("")).await.unwrap().token,
+        anonymous.call(sign_in("dev")).await.unwrap().token,
+        current_admin_token(),
+    ];
+    for token in &issued {
+        let client = anonymous.with_token(token).unwrap();
+        client.call(GetIdentityRequest {}).await.unwrap();
+    }
+    let refusals = [
+        forged.customer().transcript("c1-999999").await.unwrap_err(),
+        anonymous.call(sign_in(password)).await.unwrap_err(),
+        anonymous.call(visit(token)).await.unwrap_err(),
+    ];
+    assert_eq!(refusals[0].reason_name(), "UNAUTHENTICATED");
+    let found = find_canaries(&format!("{refusals:?}"));
+    assert!(found.is_empty(), "{found:#?}");
+    issued.to_vec()
 }
 
 #[test]
@@ -189,7 +211,7 @@ async fn trace_logging_contains_no_message_text_or_tokens() {
         let (order, _) = addresses_leader_last(&dev).await;
         let (customers, agents) = (client_of(&env, &order[..1]), client_of(&env, &order[1..2]));
         dialogue(&env, &customers, &agents).await;
-        call_with_token(&env, &order[0]).await;
+        let issued = use_credentials(&env, &order[..1]).await;
         timeout(Duration::from_secs(60), dev.shutdown())
             .await
             .expect("the nodes shut down");
@@ -198,6 +220,9 @@ async fn trace_logging_contains_no_message_text_or_tokens() {
             log_text.contains("the node is ready"),
             "the log must not be empty"
         );
+        for form in issued.iter().flat_map(|token| encodings(token)) {
+            assert!(!log_text.contains(&form), "the log contains a token");
+        }
         let found = find_canaries(&log_text);
         assert!(found.is_empty(), "{found:#?}");
     }

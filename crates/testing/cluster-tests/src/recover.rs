@@ -14,6 +14,7 @@ use tokio::time::{Duration, timeout};
 use crate::conversations::{
     WAIT, accept_by_any, client_of, formed_with, open_conversation, open_conversation_as, texts,
 };
+use crate::credentials::use_cluster_of;
 use crate::dev_cluster::status_until;
 use crate::late_site::{
     cell_of, four_site_config, join_site, open, open_in_other_cell, sign_in_rosa,
@@ -47,6 +48,7 @@ pub(super) async fn start_and_wait_ready(env: &Env, config: Config) -> Result<No
         ..env.clone()
     };
     let node = run(config, env).await?;
+    use_cluster_of(&node);
     let mut ready = node.ready();
     let waited = timeout(WAIT, ready.wait_for(|ready| *ready)).await;
     assert!(waited.is_ok(), "the node must become ready");

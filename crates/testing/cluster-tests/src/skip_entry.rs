@@ -8,7 +8,6 @@ use client::api::{
     ExplainConversationRequest, SendRequest, UnquarantineConversationRequest, WaitCause,
 };
 use client::{AgentSession, AgentSessionEvent, Client};
-use forward::link;
 use grpc::api::v1::cluster_service_client::ClusterServiceClient;
 use platform::{Env, memory};
 use ports::Group;
@@ -21,6 +20,7 @@ use crate::conversations::{
     WAIT, addresses_leader_last, client_of, formed, open_conversation, open_conversation_as,
     start_agent_sessions, texts,
 };
+use crate::credentials::admin_channel;
 use crate::dev_cluster::{status, status_until};
 use crate::divergence::{cell, halted, message, wait_for_hash_chain};
 
@@ -35,8 +35,7 @@ async fn skip(
     at: usize,
     index: u64,
 ) -> Result<SkipEntryResponse, String> {
-    let api = dev.nodes()[at].addresses().api.to_string();
-    let channel = link::connect(env.network.clone(), api, None).await.unwrap();
+    let channel = admin_channel(env, &dev.nodes()[at]).await;
     let request = SkipEntryRequest {
         cell: "c1".to_owned(),
         index,

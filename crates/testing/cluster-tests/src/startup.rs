@@ -1,14 +1,12 @@
 //! Tests for bootstrapping, starting, joining and restarting nodes.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 use bootstrap::{InitOptions, NodeError, init};
 use cells::group_markers::{self, GroupStartContext};
 use config::Config;
 use control_plane::BootstrapSpec;
-use forward::link;
 use grpc::api::v1::cluster_service_client::ClusterServiceClient;
 use platform::{Env, memory};
 use proto_api::v1::GetStatusRequest;
@@ -17,6 +15,8 @@ use server::{Node, TimingProfile, run};
 use storage::{GroupId, Wal, WalOptions, files};
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::{Instant, timeout};
+
+use crate::credentials::admin_channel;
 
 fn config(site: &str) -> Config {
     let mut config = Config::default();
@@ -268,10 +268,7 @@ async fn restarted_nodes_keep_their_cluster_identity() {
         timeout(Duration::from_secs(20), dev.ready())
             .await
             .expect("the cluster becomes ready");
-        let address = dev.nodes()[1].addresses().api.to_string();
-        let channel = link::connect(Arc::clone(&env.network), address, None)
-            .await
-            .unwrap();
+        let channel = admin_channel(&env, &dev.nodes()[1]).await;
         let status = ClusterServiceClient::new(channel)
             .get_status(GetStatusRequest {})
             .await

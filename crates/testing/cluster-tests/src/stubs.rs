@@ -19,6 +19,7 @@ use proto_api::v1::{
     stream_conversation_request, stream_conversation_response,
 };
 use server::Node;
+use testkit::bearer::{AuthChannel, with_token};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
@@ -28,19 +29,20 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{Request, Status, Streaming};
 
 use crate::conversations::WAIT;
+use crate::credentials::admin_token;
 
 /// The default HTTP/2 window size, which limits the data in flight to a client that does not read.
 const WINDOW_BYTES: u32 = 65_535;
 /// Capacity of the outgoing message buffer of a test stream.
 const SEND_BUFFER: usize = 8;
 
-/// Clients for every service of one node, sharing one connection.
+/// Admin clients for every service of one node, sharing one connection.
 pub(super) struct Stubs {
-    pub(super) customers: ConversationServiceClient<Channel>,
-    pub(super) agents: AgentServiceClient<Channel>,
-    pub(super) supervisor: SupervisorServiceClient<Channel>,
-    pub(super) cluster: ClusterServiceClient<Channel>,
-    pub(super) channel: Channel,
+    pub(super) customers: ConversationServiceClient<AuthChannel>,
+    pub(super) agents: AgentServiceClient<AuthChannel>,
+    pub(super) supervisor: SupervisorServiceClient<AuthChannel>,
+    pub(super) cluster: ClusterServiceClient<AuthChannel>,
+    pub(super) channel: AuthChannel,
     name: String,
     request_count: u32,
 }
@@ -93,8 +95,13 @@ pub(super) fn opening(customer: &str) -> OpenRequest {
     }
 }
 
-/// Opens a client connection to a node.
-pub(super) async fn connect(env: &Env, node: &Node) -> Channel {
+/// Opens a client connection to a node, as an admin.
+pub(super) async fn connect(env: &Env, node: &Node) -> AuthChannel {
+    with_token(connect_anonymously(env, node).await, &admin_token(node))
+}
+
+/// Opens a client connection to a node, without a credential.
+pub(super) async fn connect_anonymously(env: &Env, node: &Node) -> Channel {
     let (network, address) = (Arc::clone(&env.network), node.addresses().api.to_string());
     let dial = tower::service_fn(move |_: Uri| {
         let (network, address) = (Arc::clone(&network), address.clone());
@@ -115,7 +122,7 @@ pub(super) struct ConversationStream {
 impl ConversationStream {
     /// Opens a stream whose first message is `first`.
     pub(super) async fn open(
-        channel: Channel,
+        channel: AuthChannel,
         first: stream_conversation_request::Request,
     ) -> Result<Self, Status> {
         let (up, ups) = mpsc::channel(SEND_BUFFER);
@@ -130,7 +137,7 @@ impl ConversationStream {
     }
 
     /// Opens a customer stream at `cursor` without reading from it.
-    pub(super) async fn begin(channel: Channel, id: &str, cursor: u64) -> Result<Self, Status> {
+    pub(super) async fn begin(channel: AuthChannel, id: &str, cursor: u64) -> Result<Self, Status> {
         let begin = ConversationStreamStart {
             conversation_id: id.to_owned(),
             cursor,
@@ -151,10 +158,10 @@ impl ConversationStream {
 
 /// A client that sends and receives messages as raw bytes.
 #[derive(Clone)]
-pub(super) struct RawClient(pub(super) Channel);
+pub(super) struct RawClient(pub(super) AuthChannel);
 
 impl RawClient {
-    async fn ready(&self) -> Grpc<Channel> {
+    async fn ready(&self) -> Grpc<AuthChannel> {
         let mut grpc = Grpc::new(self.0.clone()).max_decoding_message_size(32 << 20);
         grpc.ready().await.expect("the connection is open");
         grpc

@@ -10,7 +10,6 @@ use acd::event::Event;
 use acd::{Applied, Cell};
 use codec::snapshot::ControlChunks;
 use control_state::CONTROL_GROUP;
-use forward::link;
 use grpc::api::v1::cluster_service_client::ClusterServiceClient;
 use platform::memory::{self, MemoryDisk};
 use platform::{Disk, Env};
@@ -26,6 +25,7 @@ use types::ids::CellId;
 use verify::{DataDirectory, VerifyReport, rules, verify_directory};
 
 use crate::conversations::{WAIT, client_of, open_conversation};
+use crate::credentials::{admin_channel, use_cluster_of};
 use crate::divergence::{cell, message, wait_for_hash_chain};
 
 /// A message text that occurs exactly once in the log.
@@ -39,6 +39,7 @@ async fn cluster_with_traffic(env: &Env) -> (DevCluster, String) {
         ..DevOptions::default()
     };
     let dev = dev(env.clone(), options).await.unwrap();
+    use_cluster_of(&dev.nodes()[0]);
     timeout(WAIT, dev.ready())
         .await
         .expect("the cluster should form");
@@ -251,6 +252,7 @@ async fn control_snapshot_that_differs_from_the_log_is_reported() {
         ..DevOptions::default()
     };
     let dev = dev(env.clone(), options).await.unwrap();
+    use_cluster_of(&dev.nodes()[0]);
     timeout(WAIT, dev.ready())
         .await
         .expect("the cluster should form");
@@ -289,6 +291,7 @@ async fn directory_in_use_or_without_a_log_is_refused() {
         ..DevOptions::default()
     };
     let dev = dev(env.clone(), options).await.unwrap();
+    use_cluster_of(&dev.nodes()[0]);
     timeout(WAIT, dev.ready())
         .await
         .expect("the cluster should form");
@@ -301,8 +304,7 @@ async fn directory_in_use_or_without_a_log_is_refused() {
 
 /// Polls a verification until it has finished on every replica.
 async fn poll_verification(env: &Env, dev: &DevCluster, proof: &str) -> Vec<ReplicaVerification> {
-    let api = dev.nodes()[0].addresses().api.to_string();
-    let channel = link::connect(env.network.clone(), api, None).await.unwrap();
+    let channel = admin_channel(env, &dev.nodes()[0]).await;
     let mut client = ClusterServiceClient::new(channel);
     let mut request = VerifyCellRequest {
         cell: "c1".to_owned(),

@@ -37,6 +37,8 @@ const CONTROL: u32 = 0;
 const FIRST_CELL: u32 = 1;
 /// Delay before retrying a node that failed to start.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
+/// When the clients' admin token expires: a century after the simulated clocks start.
+const TOKEN_EXPIRES_WALL_MS: u64 = 4_922_899_200_000;
 
 /// A node together with its simulated host and disk.
 pub struct NodeHost {
@@ -74,6 +76,8 @@ struct DiskSnapshot {
 #[derive(Default)]
 struct ProcessState {
     inspector: Mutex<Option<NodeInspector>>,
+    /// A recovery token from the node's copy of the cluster key.
+    admin_token: Mutex<Option<String>>,
     ready: Mutex<bool>,
     exit: Mutex<Option<ExitReason>>,
     /// True if the node hit a fatal error, or failed to start for a reason other than a failed
@@ -467,6 +471,12 @@ impl Cluster {
         self.nodes[index].state.inspector.lock().clone()
     }
 
+    /// Returns an admin token that every node accepts, or `None` before the first node has started.
+    pub fn admin_token(&self) -> Option<String> {
+        let mut nodes = self.nodes.iter();
+        nodes.find_map(|node| node.state.admin_token.lock().clone())
+    }
+
     /// Returns true if the node is ready to serve clients.
     pub fn is_ready(&self, index: usize) -> bool {
         *self.nodes[index].state.ready.lock()
@@ -549,6 +559,9 @@ impl Process {
                     let mut ready = node.ready();
                     let inspector = node.inspector();
                     *self.state.inspector.lock() = Some(inspector.clone());
+                    let (key, id) = (node.cluster_key(), &node.identity().cluster_id);
+                    let token = auth::recovery_token(key, id, TOKEN_EXPIRES_WALL_MS);
+                    *self.state.admin_token.lock() = Some(token);
                     self.register(&inspector);
                     let random = env.random.fork();
                     let duplicates = duplicates::redeliver(&self.checker, &inspector, &random);

@@ -40,12 +40,14 @@
 //! | `proposal_term` | Proposals are appended only in their own term. |
 //! | `no_panics` | Nothing panics and no command fails in the state machine. |
 //! | `disconnects_detected` | Customer disconnects are detected. |
+//! | `credentials` | Valid tokens are accepted, and revoked API keys are refused. |
 
 pub mod acknowledged_present;
 pub mod archive_quorum;
 pub mod cell_time;
 pub mod committed_immutable;
 pub mod committed_on_quorum;
+pub mod credentials;
 pub mod customer_attributes;
 pub mod deterministic_state;
 pub mod disconnects_detected;

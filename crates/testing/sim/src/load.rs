@@ -6,6 +6,7 @@
 
 pub mod agents;
 mod config_changes;
+mod credentials;
 pub mod customers;
 mod operators;
 mod pending_call;
@@ -21,6 +22,7 @@ use std::time::Duration;
 use client::api::ErrorReason;
 use client::{BoxIo, CallError, CallErrorKind, Client, ClientDeps, Options};
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use platform::memory::MemoryDisk;
 use platform::{Env, Random};
 use serde_json::Value;
@@ -63,6 +65,10 @@ pub struct WorkloadState {
     storing: Arc<AtomicUsize>,
     /// Number of customers that are waiting until an agent accepts.
     waiting: Arc<AtomicUsize>,
+    /// The admin token with which clients authenticate.
+    token: Arc<Mutex<String>>,
+    /// The name and value of each API key whose revocation was acknowledged.
+    revoked_keys: Arc<Mutex<Vec<(String, String)>>>,
 }
 
 /// Increments a counter of pending work and decrements it when dropped.
@@ -90,7 +96,14 @@ impl WorkloadState {
             pace_ms: Arc::new(AtomicU64::new(pace_ms)),
             storing: Arc::default(),
             waiting: Arc::default(),
+            token: Arc::default(),
+            revoked_keys: Arc::default(),
         }
+    }
+
+    /// Sets the admin token for the clients that are created from now on.
+    pub fn authenticate(&self, token: String) {
+        *self.token.lock() = token;
     }
 
     /// Starts the wind-down: clients open no new conversations, and slow workloads speed up to
@@ -234,6 +247,9 @@ pub fn start(
             spawn(format!("staff-{site}"), |ctx, site, size| {
                 Box::pin(supervisors::run(ctx, site, size))
             });
+            spawn(format!("keys-{site}"), |ctx, site, _| {
+                Box::pin(credentials::run(ctx, site))
+            });
             let near = ClientCtx::new(
                 &env,
                 &own,
@@ -277,7 +293,8 @@ impl ClientCtx {
         };
         let connect = |options: Options| {
             Client::connect_with(addresses.to_vec(), options, deps.clone())
-                .expect("simulated host addresses should be valid")
+                .and_then(|client| client.with_token(&shared.token.lock()))
+                .expect("simulated host addresses and the token should be valid")
         };
         let single = Options {
             attempts: 1,

@@ -163,6 +163,9 @@ impl Simulation {
 
     fn phases(&mut self, schedule: &[Fault]) -> Result<(), Violated> {
         self.bootstrap()?;
+        let token = self.cluster.admin_token();
+        self.shared
+            .authenticate(token.expect("the nodes are running"));
         load::start(&mut self.world, &self.cluster, &self.params, &self.shared);
         self.set_links();
         self.fault_phase(schedule)?;

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 
 /// One canary for each kind of sensitive value, such as names, message texts and tokens. Most
 /// contain a non-ASCII character so that escaped forms differ.
-pub const CANARIES: [&str; 10] = [
+pub const CANARIES: [&str; 11] = [
     "Kanari\u{e9}-customer-key",
     "Kanari\u{e9}-display-name",
     "Kanari\u{e9}-first-text",
@@ -17,6 +17,7 @@ pub const CANARIES: [&str; 10] = [
     "Kanari\u{e9}-rating-comment",
     "Kanari\u{e9}-refused-text",
     "Kanari-bearer-token",
+    "Kanari\u{e9}-password",
 ];
 
 /// Returns the encodings in which a canary could reach a log: verbatim, with Rust and JSON escapes,

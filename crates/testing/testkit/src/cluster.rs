@@ -79,6 +79,8 @@ pub struct LocalCluster {
     binary: PathBuf,
     /// Overrides passed to every node with `--set`. They are not in the configuration files.
     overrides: Vec<String>,
+    /// An admin token that every node accepts for 24 hours.
+    pub token: String,
     /// The nodes, in join order.
     pub nodes: Vec<LocalNode>,
 }
@@ -104,6 +106,7 @@ impl LocalCluster {
         let mut cluster = Self {
             binary: binary.to_owned(),
             overrides: setup.overrides.clone(),
+            token: String::new(),
             nodes: Vec::new(),
         };
         let locations = match setup.locations.is_empty() {
@@ -115,6 +118,7 @@ impl LocalCluster {
             cluster.nodes.push(node);
         }
         cluster.init(setup).await?;
+        cluster.token = admin_token(binary, &cluster.nodes[0].data).await?;
         cluster.serve(0)?;
         cluster.wait_until_responding(0, START_TIMEOUT).await?;
         for at in 1..cluster.nodes.len() {
@@ -364,8 +368,8 @@ impl LocalCluster {
         Ok(operator.get_status(api::GetStatusRequest {}).await?)
     }
 
-    /// Returns a client that connects only to `nodes`. Its timeout is short, which suits status
-    /// polls but not real traffic.
+    /// Returns an admin client that connects only to `nodes`. Its timeout is short, which suits
+    /// status polls but not real traffic.
     pub fn client(&self, nodes: &[usize]) -> anyhow::Result<Client> {
         let options = Options {
             call_budget: STATUS_TIMEOUT,
@@ -377,12 +381,18 @@ impl LocalCluster {
             .iter()
             .map(|at| self.nodes[*at].location.client_deps.clone());
         let client_deps = client_deps.next().flatten().unwrap_or_default();
-        Ok(Client::connect_with(addresses, options, client_deps)?)
+        Ok(Client::connect_with(addresses, options, client_deps)?.with_token(&self.token)?)
     }
 
     /// Returns the API addresses of all nodes, in the order of `nodes`.
     pub fn addresses(&self) -> Vec<String> {
         self.nodes.iter().map(|node| node.api.clone()).collect()
+    }
+
+    /// Returns a value for `--addr` that reaches all nodes in plain text, even beyond loopback.
+    pub fn urls(&self) -> String {
+        let urls = self.nodes.iter().map(|node| format!("http://{}", node.api));
+        urls.collect::<Vec<_>>().join(",")
     }
 
     /// Waits until a node responds to a status call.
@@ -573,6 +583,21 @@ impl NodeLocation {
         command.envs(self.env.iter().map(|(key, value)| (key, value)));
         command
     }
+}
+
+/// Creates an admin token from the cluster key in the data directory `data`.
+pub async fn admin_token(binary: &Path, data: &Path) -> anyhow::Result<String> {
+    let mut command = Command::new(binary);
+    command.args(["token", "admin", "--ttl", "24h", "--data"]);
+    let output = command.arg(data).stdin(Stdio::null()).output().await?;
+    if !output.status.success() {
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        bail!(
+            "`antiphon token admin` failed with {}: {stderr}",
+            output.status
+        );
+    }
+    Ok(String::from_utf8(output.stdout)?.trim().to_owned())
 }
 
 fn poll_interval() -> tokio::time::Interval {

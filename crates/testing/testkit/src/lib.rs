@@ -12,6 +12,7 @@
 //! it. A fixture that only one crate uses belongs in that crate.
 
 pub mod allocator;
+pub mod bearer;
 pub mod canaries;
 pub mod cell;
 pub mod cluster;

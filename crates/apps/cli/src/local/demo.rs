@@ -59,7 +59,8 @@ impl WaitingCustomers {
 
 /// Signs in the demo agents and plays the sample dialogues in an endless loop.
 pub async fn play(addresses: Vec<String>, executor: Executor) {
-    let client = match Client::connect(addresses, Options::default()) {
+    let client = Client::connect(addresses, Options::default());
+    let client = match client.and_then(|client| client.with_token(auth::DEV_TOKEN)) {
         Ok(client) => client,
         Err(error) => return tracing::error!(%error, "cannot start the demo"),
     };

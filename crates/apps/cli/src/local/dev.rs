@@ -130,6 +130,9 @@ impl DevAddresses {
     }
 }
 
+/// The banner's line about the well-known credentials.
+const CREDENTIALS: &str = "  auth  bearer token `dev`, or user `admin` with password `dev`\n";
+
 fn banner(args: &DevArgs, endpoints: &DevAddresses, terminal: Terminal) -> String {
     let sites: Vec<&str> = SITES.iter().map(|(site, _)| *site).collect();
     let addresses = &endpoints.api;
@@ -163,7 +166,7 @@ fn banner(args: &DevArgs, endpoints: &DevAddresses, terminal: Terminal) -> Strin
     let all = addresses.join(",");
     let first = addresses.first().map_or("", String::as_str);
     format!(
-        "{}, {}\n{api}{metrics}{demo}try:  antiphon status --watch --addr {first}\n      \
+        "{}, {}\n{api}{metrics}{CREDENTIALS}{demo}try:  antiphon status --watch --addr {first}\n      \
          antiphon queue list --addr {first}\n      \
          antiphon conversation list --addr {first}\n      \
          antiphon replay FILE.jsonl --addr {all}\n",

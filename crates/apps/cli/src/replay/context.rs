@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use client::api::{self, ErrorReason};
-use client::{CallError, Client, Options, RETRY_FOR_MAX, Transcript};
+use client::{Client, Options, RETRY_FOR_MAX, Transcript};
 use indicatif::ProgressBar;
 use tokio::time::{Instant, sleep};
 
@@ -17,6 +17,8 @@ use super::event_router::AgentEventRouter;
 use super::player::{PROGRESS_TIMEOUT, RETRY_DELAY};
 use super::stats::ReplayStats;
 use crate::args::ReplaySpeed;
+use crate::connection::{Target, host_and_port};
+use crate::error::CliError;
 
 /// Simulated typing speed, in characters per second.
 const TYPING_CHARS_PER_S: f64 = 5.0;
@@ -45,11 +47,11 @@ pub struct ReplayClients {
 }
 
 impl ReplayClients {
-    /// Connects to the first three addresses in `given`. If there are fewer, discovers more nodes
+    /// Connects to the first three addresses of `target`. If there are fewer, discovers more nodes
     /// from the cluster status.
-    pub async fn connect(given: &[String]) -> anyhow::Result<Self> {
-        let first = client_at(given, 0)?;
-        let mut addresses = given.to_vec();
+    pub async fn connect(target: &Target) -> Result<Self, CliError> {
+        let mut addresses = target.addresses.clone();
+        let first = client_at(target, &addresses, 0)?;
         if addresses.len() < 3 {
             let status = first
                 .operator()
@@ -57,21 +59,21 @@ impl ReplayClients {
                 .await?;
             let discovered = status.nodes.into_iter().filter(|node| node.reachable);
             for address in discovered.map(|node| node.api_address) {
-                if !addresses.contains(&address) {
+                if !addresses.iter().any(|it| host_and_port(it) == address) {
                     addresses.push(address);
                 }
             }
         }
         Ok(Self {
-            customers: client_at(&addresses, 0)?,
-            agents: client_at(&addresses, 1)?,
-            reader: client_at(&addresses, 2)?,
+            customers: client_at(target, &addresses, 0)?,
+            agents: client_at(target, &addresses, 1)?,
+            reader: client_at(target, &addresses, 2)?,
         })
     }
 }
 
 /// Creates a client that prefers the address at index `at` and fails over to the others.
-fn client_at(addresses: &[String], at: usize) -> Result<Client, CallError> {
+fn client_at(target: &Target, addresses: &[String], at: usize) -> Result<Client, CliError> {
     let mut order = addresses.to_vec();
     if !order.is_empty() {
         let len = order.len();
@@ -83,7 +85,7 @@ fn client_at(addresses: &[String], at: usize) -> Result<Client, CallError> {
         call_budget: RETRY_FOR_MAX,
         ..Options::default()
     };
-    Client::connect(order, options)
+    target.connect_to(&order, options)
 }
 
 /// The state shared by all dialogues of a replay.

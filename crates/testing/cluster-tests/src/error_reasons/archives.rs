@@ -10,8 +10,8 @@ use proto_api::v1::{
     CloseRequest, ErrorReason as R, GetTranscriptRequest, OpenRequest, SendRequest, SendResponse,
 };
 use server::dev::{DevCluster, DevOptions};
+use testkit::bearer::AuthChannel;
 use tokio::time::sleep;
-use tonic::transport::Channel;
 
 use super::{ObservedReasons, ROUTING_CONFIG};
 use crate::archiving::{Block, SEAL_WAIT, archives, damage, evicted, until_complete};
@@ -110,7 +110,7 @@ async fn fill_archive_backlog(node: &mut Stubs, observed: &mut ObservedReasons) 
     }
 }
 
-async fn fill_conversation(channel: &Channel, id: &str) {
+async fn fill_conversation(channel: &AuthChannel, id: &str) {
     let text = "x".repeat(TEXT_BYTES);
     let sending = (0..TEXTS).map(|number| {
         let request = SendRequest {

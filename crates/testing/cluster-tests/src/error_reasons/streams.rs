@@ -7,8 +7,8 @@ use proto_api::v1::{
     stream_conversation_request, stream_conversation_response,
 };
 use server::dev::DevCluster;
+use testkit::bearer::AuthChannel;
 use tonic::Status;
-use tonic::transport::Channel;
 
 use super::{ObservedReasons, formed};
 use crate::conversations::addresses_leader_last;
@@ -32,7 +32,7 @@ pub(super) async fn trigger_reasons() -> ObservedReasons {
 
 /// Opens a stream with the given first message and returns its first response.
 async fn first(
-    channel: &Channel,
+    channel: &AuthChannel,
     first: stream_conversation_request::Request,
 ) -> Result<Option<stream_conversation_response::Response>, Status> {
     ConversationStream::open(channel.clone(), first)

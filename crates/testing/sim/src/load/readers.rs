@@ -201,7 +201,8 @@ pub fn observed(ctx: &ClientCtx, id: &str, items: &[TranscriptItem]) {
     }
 }
 
-/// Reads every known conversation through the node at `address`, then calls `done`.
+/// Reads every known conversation through the node at `address`, tries the revoked API keys there,
+/// then calls `done`.
 pub async fn read_everything(
     env: Env,
     shared: WorkloadState,
@@ -232,5 +233,6 @@ pub async fn read_everything(
             ctx.check(&id, Err((acknowledged_present::RULE, observed)));
         }
     }
+    super::credentials::check_revoked_keys(&ctx).await;
     done();
 }

@@ -1,0 +1,193 @@
+//! The `login`, `logout` and `whoami` commands.
+
+mod sso;
+
+use std::io::{self, BufRead as _, IsTerminal as _, Read as _};
+
+use auth::v1::{GetIdentityRequest, SignInRequest, SignOutRequest};
+use client::Client;
+use proto_api::v1::{ErrorReason, Principal};
+
+use crate::args::{AddrArgs, LoginArgs, LogoutArgs, OutputFormat, WhoamiArgs};
+use crate::connection::{CliConnection, DEFAULT_ADDR, Target, connect};
+use crate::contexts::{Context, Contexts, Token};
+use crate::error::{CliError, Exit};
+use crate::json;
+
+/// The name of the first context, unless the user chooses one.
+const DEFAULT_CONTEXT: &str = "default";
+/// Maximum length of a line that is read from standard input.
+const LINE_BYTES_MAX: u64 = 4_096;
+
+/// The result of signing in.
+struct Session {
+    token: Token,
+    principal: Principal,
+}
+
+pub async fn login(args: LoginArgs) -> Result<Exit, CliError> {
+    let (name, mut context) = context_for(&args.nodes, &Contexts::load()?)?;
+    let target = Target::anonymous(context.addresses.clone(), context.ca_file.as_deref())?;
+    let client = target.connect()?;
+    let session = match args.sso {
+        true => sso::sign_in(&client, args.sso_port).await?,
+        false => sign_in_with_password(&client, &args, &context.user).await?,
+    };
+    context.user.clone_from(&session.principal.name);
+    context.token = Some(session.token);
+    // Another command may have changed the file while this one was waiting for the user.
+    let mut saved = Contexts::load()?;
+    saved.contexts.insert(name.clone(), context);
+    saved.current = Some(name.clone());
+    saved.save()?;
+    let (user, role) = (&session.principal.name, role_name(&session.principal));
+    eprintln!("signed in as {user} ({role}); the current context is {name}");
+    Ok(Exit::Ok)
+}
+
+/// Returns the context to sign in to, and its name. A context of another cluster is replaced only
+/// if `--context` names it.
+fn context_for(args: &AddrArgs, saved: &Contexts) -> Result<(String, Context), CliError> {
+    let name = args.context.as_ref().or_else(|| saved.matching(&args.addr));
+    let name = name.cloned().unwrap_or_else(|| match args.addr.first() {
+        Some(first) if saved.contexts.contains_key(DEFAULT_CONTEXT) => first.clone(),
+        _ => DEFAULT_CONTEXT.to_owned(),
+    });
+    let mut context = saved.contexts.get(&name).cloned().unwrap_or_default();
+    if !context.has_all(&args.addr) {
+        context.addresses.clone_from(&args.addr);
+    }
+    if context.addresses.is_empty() {
+        context.addresses.push(DEFAULT_ADDR.to_owned());
+    }
+    if let Some(file) = &args.ca_file {
+        let absolute = std::path::absolute(file);
+        context.ca_file = Some(absolute.map_err(|error| CliError::unreadable(file, &error))?);
+    }
+    Ok((name, context))
+}
+
+async fn sign_in_with_password(
+    client: &Client,
+    args: &LoginArgs,
+    last_user: &str,
+) -> Result<Session, CliError> {
+    let can_prompt = io::stdin().is_terminal() && !args.password_stdin;
+    let not_interactive = || {
+        CliError::usage("cannot prompt for the user name or password")
+            .with_hint("antiphon login --user NAME --password-stdin")
+    };
+    let name = match &args.user {
+        Some(user) => user.clone(),
+        None if !last_user.is_empty() => last_user.to_owned(),
+        None if can_prompt => read_line("User: ")?,
+        None => return Err(not_interactive()),
+    };
+    let password = match (args.password_stdin, can_prompt) {
+        (true, _) => read_line("")?,
+        (false, true) => {
+            let prompt = format!("Password for {}: ", crate::output::sanitize(&name));
+            rpassword::prompt_password(prompt).map_err(|error| input_failed(&error))?
+        }
+        (false, false) => return Err(not_interactive()),
+    };
+    let mut request = SignInRequest {
+        name,
+        password,
+        totp_code: args.totp.clone().unwrap_or_default(),
+    };
+    let mut result = client.call(request.clone()).await;
+    if can_prompt && matches!(&result, Err(it) if it.reason == ErrorReason::SecondFactorRequired) {
+        request.totp_code = read_line("One-time code: ")?;
+        result = client.call(request).await;
+    }
+    let signed_in = result.map_err(|error| match error.reason {
+        ErrorReason::Unauthenticated => CliError::from(error)
+            .with_hint("the same command again, or ask an admin to reset the password"),
+        _ => error.into(),
+    })?;
+    Ok(Session {
+        token: Token(signed_in.token),
+        principal: signed_in.principal.unwrap_or_default(),
+    })
+}
+
+/// Prints `prompt` and reads a line from standard input, without its line break.
+fn read_line(prompt: &str) -> Result<String, CliError> {
+    eprint!("{prompt}");
+    let mut line = String::new();
+    let read = io::stdin().lock().take(LINE_BYTES_MAX).read_line(&mut line);
+    read.map_err(|error| input_failed(&error))?;
+    Ok(line.trim_end_matches(['\r', '\n']).to_owned())
+}
+
+fn input_failed(error: &io::Error) -> CliError {
+    CliError::new(format!("cannot read the input: {error}"))
+        .with_hint("antiphon login --user NAME --password-stdin")
+}
+
+/// Revokes a context's token and deletes it. If the cluster does not confirm the revocation, the
+/// token is kept so that the command can be repeated.
+pub async fn logout(args: LogoutArgs) -> Result<Exit, CliError> {
+    let mut saved = Contexts::load()?;
+    let name = match args.context.or(saved.current.clone()) {
+        Some(name) if saved.get(&name)?.token.is_some() => name,
+        _ => {
+            eprintln!("not signed in");
+            return Ok(Exit::Ok);
+        }
+    };
+    let client = connect(&AddrArgs {
+        context: Some(name.clone()),
+        ..AddrArgs::default()
+    })?;
+    let already_invalid = [ErrorReason::Unauthenticated, ErrorReason::TokenExpired];
+    if let Err(error) = client.call(SignOutRequest::default()).await
+        && !already_invalid.contains(&error.reason)
+    {
+        return Err(CliError::from(error).with_hint(format!(
+            "the same command again, or antiphon context remove {name} to delete the token \
+             without revoking it"
+        )));
+    }
+    if let Some(context) = saved.contexts.get_mut(&name) {
+        context.token = None;
+    }
+    saved.save()?;
+    eprintln!("signed out of context {name}");
+    Ok(Exit::Ok)
+}
+
+pub async fn whoami(args: WhoamiArgs) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(&args.conn)?;
+    let identity = conn.client.call(GetIdentityRequest {}).await?;
+    if conn.output == OutputFormat::Json {
+        json::print("GetIdentityResponse", &identity)?;
+        return Ok(Exit::Ok);
+    }
+    let principal = identity.principal.unwrap_or_default();
+    let expires = i64::try_from(principal.expires_wall_ms / 1_000).ok();
+    let expires = expires.filter(|seconds| *seconds > 0);
+    let expires = expires.and_then(|seconds| jiff::Timestamp::from_second(seconds).ok());
+    let fields = [
+        ("name", principal.name.clone()),
+        ("role", role_name(&principal)),
+        ("agent", principal.agent),
+        ("sites", principal.sites.join(", ")),
+        ("queues", principal.queues.join(", ")),
+        ("scopes", principal.scopes.join(", ")),
+        (
+            "expires",
+            expires.map(|at| at.to_string()).unwrap_or_default(),
+        ),
+    ];
+    for (label, value) in fields.iter().filter(|(_, value)| !value.is_empty()) {
+        outln!("{label:<8} {value}");
+    }
+    Ok(Exit::Ok)
+}
+
+fn role_name(principal: &Principal) -> String {
+    let name = principal.role().as_str_name();
+    name.trim_start_matches("ROLE_").to_lowercase()
+}
