@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
 use client::api::{
-    self, ErrorReason, stream_conversation_request, stream_conversation_response,
-    transcript_item::Content,
+    self, ErrorReason, customer_transcript_item::Content, stream_conversation_request,
+    stream_conversation_response,
 };
 use client::{Client, Conversation};
 use testkit::cluster::ClusterSetup;
@@ -82,7 +82,7 @@ async fn next_ack(stream: &mut RawConversationStream) -> anyhow::Result<u64> {
     }
 }
 
-fn text_of(item: &api::TranscriptItem) -> Option<&str> {
+fn text_of(item: &api::CustomerTranscriptItem) -> Option<&str> {
     match &item.content {
         Some(Content::Message(message)) => Some(&message.text),
         _ => None,
@@ -92,7 +92,7 @@ fn text_of(item: &api::TranscriptItem) -> Option<&str> {
 /// Returns the sequence number of each message text in a conversation. Asserts that all nodes agree
 /// and that no text appears twice.
 async fn transcript(cluster: &TestCluster, id: &str) -> anyhow::Result<BTreeMap<String, u64>> {
-    let mut seen: Option<Vec<api::TranscriptItem>> = None;
+    let mut seen: Option<Vec<api::CustomerTranscriptItem>> = None;
     for at in 0..cluster.nodes.len() {
         let customer = cluster.client(&[at])?.customer();
         let items = customer.transcript(id).await?.items;

@@ -162,7 +162,7 @@ async fn metrics_and_logs_contain_no_user_data() -> anyhow::Result<()> {
         ..RateRequest::default()
     };
     customer.rate(rating).await?;
-    let read = customer.transcript_with_notes(&id).await?;
+    let read = customers.supervisor().transcript(&id).await?;
     ensure!(read.items.len() >= 3, "{read:?}");
     wait_until("trace output in the logs", || async {
         (1..3).all(|at| cluster.log_output(at).contains("\"level\":\"TRACE\""))

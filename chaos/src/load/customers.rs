@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use cli_kit::dialogue::Speaker;
-use client::api::transcript_item::Content;
+use client::api::customer_transcript_item::Content;
 use client::api::{ConversationState, OpenResponse, conversation_change};
 use client::{Conversation, ConversationEvent};
 use serde_json::Value;

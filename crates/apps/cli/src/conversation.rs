@@ -7,7 +7,8 @@
 mod actions;
 pub mod explain;
 
-use client::ConversationEvent;
+use std::time::Duration;
+
 use client::api::{self, ConversationState};
 
 use crate::args::{ConversationArgs, ConversationCommand, OutputFormat, StateArg};
@@ -24,6 +25,8 @@ use crate::terminal::Terminal;
 
 /// The maximum width of a queue or customer name in the table, in characters.
 const MAX_COLUMN_WIDTH: usize = 24;
+/// How often `tail` asks for new transcript items.
+const TAIL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub async fn run(args: ConversationArgs, terminal: Terminal) -> Result<Exit, CliError> {
     match args.command {
@@ -161,18 +164,17 @@ async fn show(conn: &CliConnection, conversation_id: String) -> Result<Exit, Cli
         conversation_id: conversation_id.clone(),
     };
     let response = supervisor.get_conversation(request).await?;
-    let customer = conn.client.customer();
-    let transcript = customer.transcript_with_notes(&conversation_id).await?;
+    let transcript = supervisor.transcript(&conversation_id).await?;
     if conn.output == OutputFormat::Json {
         let mut output = json::to_value("GetConversationResponse", &response)?;
-        let read = api::GetTranscriptResponse {
+        let read = api::SupervisorServiceGetTranscriptResponse {
             conversation: Some(transcript.conversation),
             items: transcript.items,
             has_more: false,
             notes: transcript.notes,
             has_more_notes: false,
         };
-        output["transcript"] = json::to_value("GetTranscriptResponse", &read)?;
+        output["transcript"] = json::to_value("SupervisorServiceGetTranscriptResponse", &read)?;
         out!("{output:#}\n");
         return Ok(Exit::Ok);
     }
@@ -281,67 +283,53 @@ fn print_decisions(decisions: &[api::RoutingDecision]) {
     }
 }
 
+/// Prints a transcript as it grows. This polls the staff view, because the conversation stream is
+/// for customers and has no login names or queues.
 async fn tail(conn: &CliConnection, id: &str) -> Result<Exit, CliError> {
-    let mut stream = conn.client.customer().observe(id, 0);
-    let mut tail = TailProgress::default();
-    while let Some(event) = stream.next().await {
-        let finished = tail.is_finished_after(&event);
-        match event {
-            ConversationEvent::Item(item) => match conn.output {
-                OutputFormat::Json => json::print_line("Item", &item)?,
-                OutputFormat::Table => outln!("{}", format_item(&item)),
-            },
-            ConversationEvent::Interrupted { .. } => {
-                eprintln!("connection lost; reconnecting")
+    let supervisor = conn.client.supervisor();
+    let mut request = api::SupervisorServiceGetTranscriptRequest {
+        conversation_id: id.to_owned(),
+        // Notes are not printed.
+        after_note: u64::MAX,
+        ..Default::default()
+    };
+    let mut has_connected = false;
+    loop {
+        let page = match supervisor.get_transcript(request.clone()).await {
+            Ok(page) => page,
+            Err(error) if has_connected && error.is_retryable() => {
+                eprintln!("connection lost; reconnecting");
+                tokio::time::sleep(TAIL_INTERVAL).await;
+                continue;
             }
-            ConversationEvent::Resumed { address, .. } => eprintln!("reconnected to {address}"),
-            ConversationEvent::Ended(error)
-                if error.reason == api::ErrorReason::ConversationClosed =>
-            {
-                return Ok(Exit::Ok);
+            Err(error) => return Err(error.into()),
+        };
+        has_connected = true;
+        for item in &page.items {
+            match conn.output {
+                OutputFormat::Json => json::print_line("TranscriptItem", item)?,
+                OutputFormat::Table => outln!("{}", format_item(item)),
             }
-            ConversationEvent::Ended(error) => return Err(error.into()),
-            ConversationEvent::Acked(_)
-            | ConversationEvent::Refused(_)
-            | ConversationEvent::Spooled { .. }
-            | ConversationEvent::Indicator(_)
-            | ConversationEvent::Summary(_) => {}
+            request.after_sequence = item.sequence;
         }
-        if finished {
+        if is_final_page(&page) {
             eprintln!("the conversation has ended");
             return Ok(Exit::Ok);
         }
-    }
-    Ok(Exit::Ok)
-}
-
-/// Tracks the progress of `conversation tail`. A summary can report that the conversation has ended
-/// before its last transcript items arrive.
-#[derive(Default)]
-struct TailProgress {
-    /// The sequence number of the last item received.
-    last_received: u64,
-    /// The sequence number of the final item, once the conversation is known to have ended.
-    final_sequence: Option<u64>,
-}
-
-impl TailProgress {
-    /// Records `event` and returns true if no more transcript items will follow.
-    fn is_finished_after(&mut self, event: &ConversationEvent) -> bool {
-        match event {
-            ConversationEvent::Item(item) => self.last_received = item.sequence,
-            ConversationEvent::Summary(summary) => {
-                let ended = matches!(
-                    summary.state(),
-                    ConversationState::Closed | ConversationState::Abandoned
-                );
-                self.final_sequence = ended.then_some(summary.last_sequence);
-            }
-            _ => {}
+        if !page.has_more {
+            tokio::time::sleep(TAIL_INTERVAL).await;
         }
-        self.final_sequence
-            .is_some_and(|last| self.last_received >= last)
     }
+}
+
+/// Returns true if no more transcript items will follow `page`.
+fn is_final_page(page: &api::SupervisorServiceGetTranscriptResponse) -> bool {
+    let state = page.conversation.as_ref().map(|summary| summary.state());
+    let has_ended = matches!(
+        state,
+        Some(ConversationState::Closed | ConversationState::Abandoned)
+    );
+    has_ended && !page.has_more
 }
 
 fn format_item(item: &api::TranscriptItem) -> String {
@@ -408,48 +396,27 @@ mod tests {
         assert_eq!(free_text_lines(&summary), expected);
     }
 
-    fn item(sequence: u64) -> ConversationEvent {
-        ConversationEvent::Item(api::TranscriptItem {
-            sequence,
+    fn is_final(state: ConversationState, has_more: bool) -> bool {
+        is_final_page(&api::SupervisorServiceGetTranscriptResponse {
+            conversation: Some(api::ConversationSummary {
+                state: state.into(),
+                ..Default::default()
+            }),
+            has_more,
             ..Default::default()
         })
-    }
-
-    fn summary(state: ConversationState, last_sequence: u64) -> ConversationEvent {
-        ConversationEvent::Summary(api::ConversationSummary {
-            state: state.into(),
-            last_sequence,
-            ..Default::default()
-        })
-    }
-
-    fn finished_flags(events: &[ConversationEvent]) -> Vec<bool> {
-        let mut tail = TailProgress::default();
-        events
-            .iter()
-            .map(|event| tail.is_finished_after(event))
-            .collect()
     }
 
     #[test]
     fn tail_of_ended_conversation_prints_all_items() {
-        let closed = summary(ConversationState::Closed, 2);
-        assert_eq!(
-            finished_flags(&[closed, item(1), item(2)]),
-            [false, false, true],
-            "the summary arrives before the backlog"
-        );
+        assert!(!is_final(ConversationState::Closed, true));
+        assert!(is_final(ConversationState::Closed, false));
     }
 
     #[test]
     fn tail_stops_when_end_follows_last_item() {
-        let events = [
-            summary(ConversationState::Active, 1),
-            item(1),
-            item(2),
-            summary(ConversationState::Abandoned, 2),
-        ];
-        assert_eq!(finished_flags(&events), [false, false, false, true]);
+        assert!(!is_final(ConversationState::Active, false));
+        assert!(is_final(ConversationState::Abandoned, false));
     }
 
     #[test]

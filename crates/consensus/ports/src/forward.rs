@@ -16,9 +16,10 @@ use futures::Stream;
 use platform::mailbox;
 use platform::trace::TraceContext;
 use proto_api::v1::{
-    EndDrillRequest, EndDrillResponse, Endpoint, GetStatusResponse, Refusal, SkipEntryRequest,
-    SkipEntryResponse, StartDrillRequest, StartDrillResponse, TranscriptItem, VerifyCellRequest,
-    VerifyCellResponse, agent_session_request, agent_session_response, stream_conversation_request,
+    CustomerTranscriptItem, EndDrillRequest, EndDrillResponse, Endpoint, GetStatusResponse,
+    Refusal, SkipEntryRequest, SkipEntryResponse, StartDrillRequest, StartDrillResponse,
+    TranscriptItem, VerifyCellRequest, VerifyCellResponse, agent_session_request,
+    agent_session_response, customer_transcript_item, stream_conversation_request,
     stream_conversation_response, transcript_item,
 };
 use proto_internal::raft::v1::{
@@ -190,7 +191,9 @@ impl StreamResponse {
         };
         let texts = match &**message {
             forward_stream_response::Response::Conversation(attach) => match &attach.response {
-                Some(stream_conversation_response::Response::Item(item)) => text_bytes(item),
+                Some(stream_conversation_response::Response::Item(item)) => {
+                    customer_text_bytes(item)
+                }
                 _ => 0,
             },
             forward_stream_response::Response::AgentSession(work) => {
@@ -215,6 +218,14 @@ fn agent_response_bytes(response: &agent_session_response::Response) -> usize {
         }
         Response::Refused(refused) => refused.draft.len(),
         _ => 0,
+    }
+}
+
+fn customer_text_bytes(item: &CustomerTranscriptItem) -> usize {
+    match &item.content {
+        Some(customer_transcript_item::Content::Message(message)) => message.text.len(),
+        Some(customer_transcript_item::Content::Change(change)) => change.text.len(),
+        None => 0,
     }
 }
 

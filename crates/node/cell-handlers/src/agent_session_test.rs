@@ -50,7 +50,7 @@ async fn agent_accepts_offer_replies_and_closes() {
     );
     let owner_epoch = assigned.conversation.expect("a summary").owner_epoch;
     ana.reply("m1", &id, owner_epoch, "good day");
-    let message = until!(next_response(&mut customer), CustomerResponse::Item(TranscriptItem { content: Some(transcript_item::Content::Message(message)), .. })
+    let message = until!(next_response(&mut customer), CustomerResponse::Item(CustomerTranscriptItem { content: Some(customer_transcript_item::Content::Message(message)), .. })
         if message.text == "good day" => message);
     assert_eq!(message.author.expect("an author").display_name, "ANA");
     let done = until!(ana.next(), AgentResponse::Done(done) if done.request_id == "m1" => done);
@@ -498,8 +498,8 @@ async fn refused_indicator_names_the_owner() {
 
 #[tokio::test(start_paused = true)]
 async fn abandoned_conversation_ends_with_an_abandoned_change() {
-    let kind = |item: &TranscriptItem| match &item.content {
-        Some(transcript_item::Content::Change(change)) => Some(change.kind()),
+    let kind = |item: &CustomerTranscriptItem| match &item.content {
+        Some(customer_transcript_item::Content::Change(change)) => Some(change.kind()),
         _ => None,
     };
     let node = TestCell::start().await;

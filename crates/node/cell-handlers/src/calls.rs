@@ -1,7 +1,7 @@
 //! Handles unary calls on the leader of a cell.
 //!
 //! A write is a single log entry and a read is linearizable. Streams are handled in `customer` and
-//! `agent_session`, and listings in `lists`.
+//! `agent_session`, transcripts in `transcript`, and listings in `lists`.
 
 use std::ops::ControlFlow;
 
@@ -10,49 +10,51 @@ use acd::reply::{CommandResult, Sent};
 use actors::IndicatorSender;
 use proto_api::v1::*;
 use proto_internal::raft::v1::{AgentActionRequest, AgentActionResponse, ForwardCall};
-use requests::errors::{acd_refusal as refused_by_domain, action_error, internal};
+use requests::customer_access::CustomerAccess;
+use requests::errors::{action_error, internal};
 use requests::methods::{Handlers, Target};
-use requests::{limits, validate};
+use requests::validate;
 use types::ids::{NodeId, Sequence};
 
-use super::customer::display_name;
 use super::direct_transfer::ActionFailure;
 use super::{LeaderHandler, agent_session};
-use crate::convert::{self, AuthorCache};
+use crate::convert;
 
 /// Declares the methods for customers and agents.
 pub(super) fn declare(handlers: &mut Handlers<LeaderHandler>) {
     handlers.add::<OpenRequest>(|leader, request, call| {
-        Box::pin(leader.open_conversation(request.clone(), &call.site))
+        Box::pin(leader.open_conversation(request.clone(), call))
     });
     handlers.routed::<SendRequest>(
         |request| {
             let target = Target::conversation(&request.conversation_id)?;
             validate::send(request).map(|()| target)
         },
-        |leader, request, _| Box::pin(leader.send(request)),
+        |leader, request, call| Box::pin(leader.send(request, call)),
     );
     handlers.routed::<SendIndicatorRequest>(
         |request| Target::conversation(&request.conversation_id),
-        |leader, request, _| Box::pin(async move { leader.send_indicator(request) }),
-    );
-    handlers.routed::<GetTranscriptRequest>(
-        |request| Target::conversation(&request.conversation_id),
-        |leader, request, _| Box::pin(leader.transcript(request)),
+        |leader, request, call| Box::pin(leader.send_indicator(request, call)),
     );
     handlers.routed::<CloseRequest>(
         |request| {
             let target = Target::conversation(&request.conversation_id)?;
             validate::close(request).map(|()| target)
         },
-        |leader, request, _| Box::pin(leader.commit_converted(convert::close(request.clone()))),
+        |leader, request, call| {
+            let command = convert::close(request.clone());
+            Box::pin(leader.commit_as_customer(call, &request.conversation_id, command))
+        },
     );
     handlers.routed::<RateRequest>(
         |request| {
             let target = Target::conversation(&request.conversation_id)?;
             validate::rate(request).map(|()| target)
         },
-        |leader, request, _| Box::pin(leader.commit_converted(convert::rate(request.clone()))),
+        |leader, request, call| {
+            let command = convert::rate(request.clone());
+            Box::pin(leader.commit_as_customer(call, &request.conversation_id, command))
+        },
     );
     handlers.add::<AgentActionRequest>(|leader, request, call| {
         Box::pin(leader.agent_action(request, call))
@@ -146,19 +148,32 @@ impl LeaderHandler {
         self.commit_converted(Ok(command)).await
     }
 
+    /// Commits a customer's command if the caller may reach its conversation.
+    async fn commit_as_customer<T: Default>(
+        &self,
+        call: &ForwardCall,
+        conversation_id: &str,
+        command: Result<Command, Refusal>,
+    ) -> Result<T, Refusal> {
+        self.authorize_customer(call.principal.as_deref(), conversation_id)
+            .await?;
+        self.commit(command?).await.map(|()| T::default())
+    }
+
     async fn open_conversation(
         &self,
         request: OpenRequest,
-        site: &str,
+        call: &ForwardCall,
     ) -> Result<OpenResponse, Refusal> {
-        let cleared_by_cell = match self.try_previous_cell(&request, site).await? {
+        let request = CustomerAccess::of(call.principal.as_deref())?.bind_open(request)?;
+        let cleared_by_cell = match self.try_previous_cell(&request, call).await? {
             ControlFlow::Break(opened) => return Ok(opened),
             ControlFlow::Continue(cleared_by_cell) => cleared_by_cell,
         };
         let time_zone = request.time_zone.clone();
         let mut open = Open {
             cleared_by_cell,
-            ..convert::open(request, site)?
+            ..convert::open(request, &call.site)?
         };
         self.handle.view().with(|cell, _| {
             if let Some(config) = cell.state().routing_config() {
@@ -185,7 +200,6 @@ impl LeaderHandler {
                 }
                 Ok(OpenResponse {
                     conversation_id: opened.conversation.to_string(),
-                    queue: opened.queue.to_string(),
                     sequence: opened.sequence.map_or(0, |sequence| sequence.0),
                     existing: opened.existing,
                     notice: opened.text.to_string(),
@@ -198,8 +212,15 @@ impl LeaderHandler {
         }
     }
 
-    async fn send(&self, request: &SendRequest) -> Result<SendResponse, Refusal> {
-        let conversation = validate::conversation(&request.conversation_id)?;
+    async fn send(
+        &self,
+        request: &SendRequest,
+        call: &ForwardCall,
+    ) -> Result<SendResponse, Refusal> {
+        let principal = call.principal.as_deref();
+        let conversation = self
+            .authorize_customer(principal, &request.conversation_id)
+            .await?;
         match self.execute(convert::send(request, conversation)?).await? {
             CommandResult::Sent(sent) => {
                 Ok(self.acknowledge_send(request.request_id.clone(), sent))
@@ -222,11 +243,15 @@ impl LeaderHandler {
         }
     }
 
-    fn send_indicator(
+    async fn send_indicator(
         &self,
         request: &SendIndicatorRequest,
+        call: &ForwardCall,
     ) -> Result<SendIndicatorResponse, Refusal> {
-        let conversation = validate::conversation(&request.conversation_id)?;
+        let principal = call.principal.as_deref();
+        let conversation = self
+            .authorize_customer(principal, &request.conversation_id)
+            .await?;
         let read = Sequence(request.read_sequence);
         let marked = self.handle.send_indicator(
             conversation,
@@ -258,53 +283,5 @@ impl LeaderHandler {
             }),
             None => Err(internal("the forwarded agent request has no action")),
         }
-    }
-
-    /// Returns one page of a transcript, reading from the archive if necessary.
-    async fn transcript(
-        &self,
-        request: &GetTranscriptRequest,
-    ) -> Result<GetTranscriptResponse, Refusal> {
-        let id = validate::conversation(&request.conversation_id)?;
-        let size = limits::TRANSCRIPT_PAGE.size(request.page_size);
-        let after = Sequence(request.after_sequence);
-        let found = self.find(id).await?;
-        found
-            .check_cursor(after)
-            .map_err(|refusal| refused_by_domain(&refusal))?;
-        let last = found.last_sequence();
-        let page = convert::items_within(&found, after.0, limits::TRANSCRIPT_PAGE_BYTES).take(size);
-        let wants_notes = request.with_notes && (after.0 == 0 || request.after_note > 0);
-        let notes = convert::notes_within(&found, request.after_note, limits::NOTES_PAGE_BYTES);
-        let mut speakers = AuthorCache::for_conversation(&found);
-        let mut conversation = self.summary(&found);
-        if !request.with_notes {
-            convert::redact_for_customer(&mut conversation);
-        }
-        let shown: Vec<TranscriptItem> = page
-            .map(|item| {
-                convert::item(&item, &mut speakers, |agent| {
-                    display_name(&self.handle, agent)
-                })
-            })
-            .collect();
-        let notes: Vec<InternalNote> = notes
-            .take_while(|_| wants_notes)
-            .map(|note| {
-                convert::note(note, &mut speakers, |agent| {
-                    display_name(&self.handle, agent)
-                })
-            })
-            .collect();
-        let has_more = shown.last().map_or(after.0, |item| item.sequence) < last.0;
-        let last_note = found.remarks.len() as u64;
-        let has_more_notes = notes.last().is_some_and(|note| note.number < last_note);
-        Ok(GetTranscriptResponse {
-            conversation: Some(conversation),
-            items: shown,
-            has_more,
-            notes,
-            has_more_notes,
-        })
     }
 }

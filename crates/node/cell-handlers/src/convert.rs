@@ -5,6 +5,7 @@
 
 mod agents;
 mod commands;
+mod customer_view;
 mod explain;
 mod items;
 mod kpis;
@@ -20,6 +21,7 @@ pub(crate) use agents::agent_stats_rows;
 pub use commands::{
     AgentIdentity, action, agent_name, close, end, log_in, normalize_attributes, open, rate, send,
 };
+pub(crate) use customer_view::{customer_author, customer_item, customer_summary};
 pub(crate) use explain::{explain_agent, explain_conversation};
 pub(crate) use items::{AuthorCache, item, items_within, note, notes_within};
 pub(crate) use occupancy_report::occupancy_rows;
@@ -30,7 +32,7 @@ pub use stats::{merge_queues, merge_report, set_service_levels};
 pub(crate) use stats::{queue_view, queue_views_worst_first, realtime_stats};
 pub(crate) use summaries::{
     agent_display_name, agent_summary, conversation_state, conversation_summaries,
-    conversation_summary, phase_agent, redact_for_customer, warning, wrap_up_summary,
+    conversation_summary, phase_agent, warning, wrap_up_summary,
 };
 pub use supervisor::{
     assign, pause, reassign_agent, requeue, resume, set_agent_status, sign_out_agent, transfer,

@@ -22,15 +22,14 @@ use proto_api::v1::stream_conversation_request::Request;
 use proto_api::v1::stream_conversation_response::Response;
 use proto_api::v1::{
     ConversationStreamRefusal, ConversationStreamStart, ConversationStreamWelcome,
-    ConversationSummary, Indicator, Interrupted, Refusal, SendRequest, StreamConversationResponse,
-    StreamEnded,
+    ConversationSummary, CustomerConversationSummary, CustomerIndicator, Interrupted, Principal,
+    Refusal, Role, SendRequest, StreamConversationResponse, StreamEnded,
 };
 use proto_internal::raft::v1::{forward_stream_request, forward_stream_response};
 use requests::errors::{
-    acd_refusal as refused_by_domain, action_error, internal, not_leader, outcome_unknown,
-    quorum_lost, slow_consumer,
+    acd_refusal as refused_by_domain, action_error, for_customer, internal, not_leader,
+    outcome_unknown, quorum_lost, slow_consumer,
 };
-use requests::validate;
 use types::ids::{AgentId, ConversationId, NodeId, Sequence};
 
 use super::LeaderHandler;
@@ -46,9 +45,12 @@ const POSITION_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 pub async fn open(
     leader: &LeaderHandler,
     begin: &ConversationStreamStart,
+    principal: Option<&Principal>,
     edge: NodeId,
 ) -> Result<OpenedStream, Refusal> {
-    let id = validate::conversation(&begin.conversation_id)?;
+    let id = leader
+        .authorize_customer(principal, &begin.conversation_id)
+        .await?;
     let attached = leader
         .handle
         .attach(id, Sequence(begin.cursor), begin.observe, edge)
@@ -69,6 +71,7 @@ pub async fn open(
     let mut handler = CustomerStream {
         id,
         observe: begin.observe,
+        is_visitor: principal.is_some_and(|principal| principal.role() == Role::Customer),
         leader: leader.clone(),
         speakers,
         backlog: std::mem::take(&mut attachment.backlog).into_iter(),
@@ -90,6 +93,8 @@ pub async fn open(
 struct CustomerStream {
     id: ConversationId,
     observe: bool,
+    /// Whether the client holds a visitor token, and so gets refusals without internal details.
+    is_visitor: bool,
     leader: LeaderHandler,
     speakers: AuthorCache,
     /// The items that were already in the transcript when the stream opened and are still to be
@@ -203,11 +208,11 @@ impl StreamHandler for CustomerStream {
             Ok(CommandResult::Sent(sent)) => customer_message(Response::Sent(
                 self.leader.acknowledge_send(request_id, sent),
             )),
-            Ok(_) => refused(
+            Ok(_) => self.refused(
                 request_id,
                 internal("sending a message produced an unexpected result type"),
             ),
-            Err(failed) => refused(request_id, failed.into_refusal()),
+            Err(failed) => self.refused(request_id, failed.into_refusal()),
         });
     }
 
@@ -234,11 +239,10 @@ impl CustomerStream {
                 }
             });
         }
-        customer_message(Response::Item(convert::item(
-            item,
-            &mut self.speakers,
-            |agent| display_name(handle, agent),
-        )))
+        let item = convert::item(item, &mut self.speakers, |agent| {
+            display_name(handle, agent)
+        });
+        customer_message(Response::Item(convert::customer_item(item)))
     }
 
     fn indicator(
@@ -254,23 +258,20 @@ impl CustomerStream {
         let author = self
             .speakers
             .author(&by, |agent| display_name(&self.leader.handle, agent));
-        customer_message(Response::Indicator(Indicator {
-            author: Some(author),
+        customer_message(Response::Indicator(CustomerIndicator {
+            author: Some(convert::customer_author(author)),
             typing,
             read_sequence: read.0,
         }))
     }
 
-    fn summary(&mut self) -> Option<ConversationSummary> {
+    fn summary(&mut self) -> Option<CustomerConversationSummary> {
         let view = self.leader.handle.view();
         let summary = view.with(|cell, _| {
             let state = StateAt::new(cell.state(), view.now_with_state(cell));
             let found = state.conversation(self.id);
             let found = found.or(self.attachment.archived.as_ref())?;
-            let mut summary = convert::conversation_summary(state, found);
-            if !self.observe {
-                convert::redact_for_customer(&mut summary);
-            }
+            let summary = convert::conversation_summary(state, found);
             let wait_estimate = match summary.position {
                 0 => {
                     self.leader.positions.record_outcome(found);
@@ -289,7 +290,7 @@ impl CustomerStream {
             wait: summary.wait_estimate,
         };
         self.position_timer = (summary.position > 0).then(|| timer(POSITION_CHECK_INTERVAL));
-        Some(summary)
+        Some(convert::customer_summary(summary))
     }
 
     /// Returns true if the queue position or wait estimate has changed enough to send an update.
@@ -312,16 +313,20 @@ impl CustomerStream {
                     self.on_completed(answered, out);
                 }
             }
-            Err(refusal) => out.push_back(refused(send.request_id, refusal)),
+            Err(refusal) => out.push_back(self.refused(send.request_id, refusal)),
         }
     }
-}
 
-fn refused(request_id: String, refusal: Refusal) -> StreamResponse {
-    customer_message(Response::Refused(ConversationStreamRefusal {
-        request_id,
-        refusal: Some(refusal),
-    }))
+    fn refused(&self, request_id: String, refusal: Refusal) -> StreamResponse {
+        let refusal = match self.is_visitor {
+            true => for_customer(refusal),
+            false => refusal,
+        };
+        customer_message(Response::Refused(ConversationStreamRefusal {
+            request_id,
+            refusal: Some(refusal),
+        }))
+    }
 }
 
 fn customer_message(response: Response) -> StreamResponse {

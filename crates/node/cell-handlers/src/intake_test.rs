@@ -16,7 +16,7 @@ use types::routing_config::{
 };
 
 use super::test_cell::TestCell;
-use super::test_clients::{open_conversation, send_unary};
+use super::test_clients::{open_conversation, send_unary, staff_queue};
 
 /// Adds a `refunds` queue, and rules that route a first message to it by keyword or by predicted
 /// intent.
@@ -77,7 +77,7 @@ async fn first_message_selects_the_queue() {
         at += 1;
         let customer = format!("customer-{at}");
         let found = open_conversation(&node, &format!("o{at}"), &customer, text).await;
-        assert_eq!(found.queue, queue, "{text}");
+        assert_eq!(staff_queue(&node, &found).await, queue, "{text}");
         // Let the background training of the intent model finish.
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
@@ -98,7 +98,7 @@ async fn first_message_reclassifies_conversation_opened_without_one() {
         }
     };
     let li = open_conversation(&node, "o1", "li", "").await;
-    assert_eq!(li.queue, "help");
+    assert_eq!(staff_queue(&node, &li).await, "help");
     send_unary(&node, &li.conversation_id, "m1", "I want a refund")
         .await
         .expect("the conversation is open");
@@ -174,9 +174,12 @@ async fn attributes_and_history_select_the_queue() {
             other => panic!("not opened: {other:?}"),
         }
     };
-    assert_eq!(open("o1", "li", "gold").await.queue, "gold");
+    assert_eq!(
+        staff_queue(&node, &open("o1", "li", "gold").await).await,
+        "gold"
+    );
     let first = open("o2", "wu", "silver").await;
-    assert_eq!(first.queue, "help");
+    assert_eq!(staff_queue(&node, &first).await, "help");
     let end = EndConversationRequest {
         conversation_id: first.conversation_id,
         request_id: "e1".into(),
@@ -184,7 +187,10 @@ async fn attributes_and_history_select_the_queue() {
         reason: "solved".into(),
     };
     node.call(end).await.expect("the conversation is open");
-    assert_eq!(open("o3", "wu", "silver").await.queue, "again");
+    assert_eq!(
+        staff_queue(&node, &open("o3", "wu", "silver").await).await,
+        "again"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -219,7 +225,7 @@ async fn closed_queue_shows_opening_time_in_customers_time_zone() {
         let refused = node.call(open("o1", time_zone)).await;
         let refused = refused.expect_err("the queue is closed");
         assert_eq!(refused.reason(), ErrorReason::QueueClosed);
-        assert_eq!(refused.metadata["text"], text, "{time_zone}");
+        assert_eq!(refused.metadata["customerText"], text, "{time_zone}");
         assert_eq!(refused.metadata["opensWallMs"], "1767229200000");
     }
     node.wall.advance_ms(3_600_000);
@@ -288,13 +294,21 @@ async fn routing_hook_is_called_once_per_new_conversation() {
     let echo = Arc::new(EchoHook::default());
     node.leader = node.leader.clone().with_routing_hook(Some(echo.clone()));
     assert_eq!(
-        open_conversation(&node, "o1", "li", "refunds").await.queue,
+        staff_queue(
+            &node,
+            &open_conversation(&node, "o1", "li", "refunds").await
+        )
+        .await,
         "refunds"
     );
     let again = open_conversation(&node, "o2", "li", "help").await;
-    assert!(again.existing && again.queue == "refunds");
+    assert!(again.existing && staff_queue(&node, &again).await == "refunds");
     assert_eq!(
-        open_conversation(&node, "o3", "wu", "refund!").await.queue,
+        staff_queue(
+            &node,
+            &open_conversation(&node, "o3", "wu", "refund!").await
+        )
+        .await,
         "refunds"
     );
     let received = echo.received.lock().expect("lock is not poisoned");
@@ -353,8 +367,7 @@ async fn attributes_are_visible_to_hook_and_supervisors_but_not_customer() {
     let Ok(read) = node.call(read).await else {
         panic!("not read");
     };
-    let read = read.conversation.expect("exists");
-    assert!(read.attributes.is_empty(), "{read:?}");
+    assert!(!format!("{read:?}").contains("gold"), "{read:?}");
     let received = echo.received.lock().expect("lock is not poisoned");
     assert_eq!(received[0].attributes[0].value, "gold");
 }

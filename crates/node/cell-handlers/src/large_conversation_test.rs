@@ -73,11 +73,10 @@ async fn transcript_pages_contain_every_item_and_note_of_a_large_conversation() 
     let (id, _ana, last) = large_conversation(&node).await;
     let (mut items, mut notes) = (Vec::new(), Vec::new());
     loop {
-        let request = GetTranscriptRequest {
+        let request = SupervisorServiceGetTranscriptRequest {
             conversation_id: id.clone(),
             after_sequence: items.len() as u64,
             after_note: notes.len() as u64,
-            with_notes: true,
             page_size: 0,
         };
         let page = node.call(request).await.expect("a page");

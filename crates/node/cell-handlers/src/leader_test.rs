@@ -65,7 +65,6 @@ async fn transcript_is_paginated_and_future_cursor_is_refused() {
             conversation_id: id.clone(),
             after_sequence,
             page_size: 2,
-            ..Default::default()
         };
         let Ok(page) = node.call(request).await else {
             panic!("no page")
@@ -73,7 +72,7 @@ async fn transcript_is_paginated_and_future_cursor_is_refused() {
         for item in &page.items {
             assert_eq!(item.sequence, after_sequence + 1, "gapless");
             after_sequence = item.sequence;
-            if let Some(transcript_item::Content::Message(message)) = &item.content {
+            if let Some(customer_transcript_item::Content::Message(message)) = &item.content {
                 texts.push(message.text.clone());
             }
         }
@@ -124,10 +123,10 @@ async fn stream_sends_welcome_then_backlog_then_new_items_in_order() {
     while items.len() < 20 || acks.len() < 20 {
         match next_response(&mut stream).await {
             CustomerResponse::Item(item) => match item.content.expect("content") {
-                transcript_item::Content::Message(message) => {
+                customer_transcript_item::Content::Message(message) => {
                     items.push((item.sequence, message.text))
                 }
-                transcript_item::Content::Change(_) => {}
+                customer_transcript_item::Content::Change(_) => {}
             },
             CustomerResponse::Sent(sent) => acks.push((sent.sequence, sent.request_id)),
             _ => {}
@@ -294,7 +293,7 @@ async fn deposed_leader_acknowledges_committed_messages_before_ending_stream() {
     let mut stream = attach(&node, &id, 0).await.expect("attached");
     node.set_responding(false);
     send_on_stream(&stream, "m1", "is anybody there?");
-    until!(next_response(&mut stream), CustomerResponse::Item(TranscriptItem { content: Some(transcript_item::Content::Message(message)), .. })
+    until!(next_response(&mut stream), CustomerResponse::Item(CustomerTranscriptItem { content: Some(customer_transcript_item::Content::Message(message)), .. })
         if message.text == "is anybody there?");
     node.step_down();
     // The runtime is single-threaded, so the conversation actor has dropped the stream after these

@@ -14,6 +14,7 @@ mod config_cache;
 pub mod convert;
 mod cross_cell;
 mod customer;
+mod customer_access;
 mod direct_transfer;
 mod last_agent;
 mod lists;
@@ -29,6 +30,7 @@ mod routing_hook;
 mod session_view;
 mod stats_source;
 mod stream_driver;
+mod transcript;
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -68,6 +70,7 @@ pub static HANDLERS: LazyLock<Handlers<LeaderHandler>> = LazyLock::new(|| {
         calls::declare_supervisor_actions,
         cross_cell::declare,
         lists::declare,
+        transcript::declare,
     ])
 });
 
@@ -203,7 +206,7 @@ impl LeaderClient for LeaderHandler {
         match first.request {
             Some(forward_stream_request::Request::Conversation(attach)) => match attach.request {
                 Some(stream_conversation_request::Request::Start(begin)) => {
-                    customer::open(self, &begin, edge).await
+                    customer::open(self, &begin, first.principal.as_deref(), edge).await
                 }
                 _ => Err(stream_protocol(
                     "the first message on this stream must be `begin`",
@@ -227,6 +230,8 @@ impl LeaderClient for LeaderHandler {
 
 #[cfg(test)]
 mod agent_session_test;
+#[cfg(test)]
+mod customer_access_test;
 #[cfg(test)]
 mod intake_test;
 #[cfg(test)]

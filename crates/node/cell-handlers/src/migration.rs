@@ -14,7 +14,8 @@ use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use proto_api::rpc::Rpc;
 use proto_api::v1::{ErrorReason, OpenRequest, OpenResponse, Refusal};
 use proto_internal::raft::v1::{
-    HandOverAgentsResponse, HandOverRegionRequest, HandOverRegionResponse, TakeOverRegionResponse,
+    ForwardCall, HandOverAgentsResponse, HandOverRegionRequest, HandOverRegionResponse,
+    TakeOverRegionResponse,
 };
 use requests::errors::{RefusalExt as _, acd_refusal as refused_by_domain, internal, refusal};
 use requests::limits;
@@ -190,7 +191,7 @@ impl LeaderHandler {
     pub(super) async fn try_previous_cell(
         &self,
         request: &OpenRequest,
-        site: &str,
+        call: &ForwardCall,
     ) -> Result<ControlFlow<OpenResponse, Option<CellId>>, Refusal> {
         let (Ok(account), Ok(customer)) = (request.account.parse(), request.customer.parse())
         else {
@@ -202,7 +203,8 @@ impl LeaderHandler {
             return Ok(ControlFlow::Continue(None));
         };
         let cell = PeerCall {
-            site,
+            site: &call.site,
+            principal: call.principal.as_deref(),
             timeout_ms: PREVIOUS_CELL_TIMEOUT_MS,
             ..PeerCall::cell(previous)
         };

@@ -23,6 +23,7 @@ struct Leaderless;
 #[async_trait::async_trait]
 impl LeaderClient for Leaderless {
     async fn call(&self, call: ForwardCall) -> CallResult {
+        assert!(call.principal.is_some(), "the caller is passed on");
         let most_ms = match call.deadline_ms {
             0 => 10_000,
             asked => asked,
@@ -66,6 +67,7 @@ async fn open_fails_within_one_attempt_if_previous_cell_has_no_leader() {
         group: CELL.0,
         site: "fra".into(),
         deadline_ms: ATTEMPT_MS,
+        principal: Some(Box::new(super::test_cell::admin())),
         ..ForwardCall::new(&open)
     };
     let begun = Instant::now();

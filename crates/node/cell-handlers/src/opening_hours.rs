@@ -11,7 +11,7 @@ use acd::State;
 use acd::command::{Command, Open, OutOfHours, Transfer, TransferTarget};
 use acd::refusal::Refusal as Domain;
 use proto_api::v1::{ErrorReason, QueueView, Refusal};
-use requests::errors::acd_refusal as refused_by_domain;
+use requests::errors::{CUSTOMER_TEXT_KEY, acd_refusal as refused_by_domain};
 use router::{parse_all_hours, parse_hours};
 use schedule::{Hours, OpeningState, Zone};
 use types::ids::{AccountId, HoursId, QueueId};
@@ -169,7 +169,7 @@ fn insert_opening_time(
     let opens = refusal.metadata.get("opensWallMs");
     let opens = opens.and_then(|ms| ms.parse().ok()).filter(|ms| *ms > 0);
     let shown = zone.zip(opens).map(|(zone, ms)| zone.local(ms).to_string());
-    if let Some(text) = refusal.metadata.get_mut("text") {
+    if let Some(text) = refusal.metadata.get_mut(CUSTOMER_TEXT_KEY) {
         *text = text.replace(OPENS_PLACEHOLDER, shown.as_deref().unwrap_or("-"));
     }
     refusal

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use ports::LeaderClient;
 use proto_api::rpc::{Rpc, decode_response};
-use proto_api::v1::Refusal;
+use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use types::ids::CellId;
 
@@ -30,16 +30,19 @@ pub(super) struct PeerCall<'a> {
     pub(super) cell: CellId,
     /// The site of the client that the call is made for, or empty if there is no client.
     pub(super) site: &'a str,
+    /// The client that the call is made for, if any.
+    pub(super) principal: Option<&'a Principal>,
     /// The timeout in milliseconds, or 0 for the default.
     pub(super) timeout_ms: u64,
 }
 
 impl PeerCall<'_> {
-    /// Targets `cell` with the default timeout and no client site.
+    /// Targets `cell` with the default timeout and no client.
     pub(super) fn cell(cell: CellId) -> Self {
         Self {
             cell,
             site: "",
+            principal: None,
             timeout_ms: 0,
         }
     }
@@ -55,6 +58,7 @@ impl PeerCells {
         let call = ForwardCall {
             group: target.cell.0,
             site: target.site.to_owned(),
+            principal: target.principal.cloned().map(Box::new),
             deadline_ms: target.timeout_ms,
             ..ForwardCall::new(&request)
         };

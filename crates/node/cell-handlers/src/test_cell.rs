@@ -15,7 +15,7 @@ use ports::{
     StateMachine, TransferLeadershipError,
 };
 use proto_api::rpc::{Rpc, decode_response};
-use proto_api::v1::Refusal;
+use proto_api::v1::{Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -26,6 +26,15 @@ use super::LeaderHandler;
 
 /// The ID of the test cell.
 pub(crate) const CELL: CellId = CellId(1);
+
+/// Returns a caller who may do everything.
+pub(crate) fn admin() -> Principal {
+    Principal {
+        role: Role::Admin.into(),
+        name: "root".into(),
+        ..Principal::default()
+    }
+}
 
 /// A Raft group stand-in with a single replica.
 struct SingleReplicaGroup {
@@ -248,7 +257,17 @@ impl TestCell {
     }
 
     pub(crate) async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, Refusal> {
+        self.call_as(Some(admin()), request).await
+    }
+
+    /// Makes a unary call as `principal`.
+    pub(crate) async fn call_as<R: Rpc>(
+        &self,
+        principal: Option<Principal>,
+        request: R,
+    ) -> Result<R::Response, Refusal> {
         let call = ForwardCall {
+            principal: principal.map(Box::new),
             group: CELL.0,
             site: "fra".into(),
             deadline_ms: 1_000,

@@ -17,7 +17,7 @@ use proto_internal::raft::v1::{
 };
 use tokio::time::timeout;
 
-use super::test_cell::{CELL, TestCell};
+use super::test_cell::{CELL, TestCell, admin};
 
 /// The timeout for test waits. Longer than the interval between queue position updates.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
@@ -78,6 +78,15 @@ pub(super) async fn open_conversation(
     }
 }
 
+/// Returns the current queue of an opened conversation, which only staff can see.
+pub(super) async fn staff_queue(node: &TestCell, opened: &OpenResponse) -> String {
+    let request = GetConversationRequest {
+        conversation_id: opened.conversation_id.clone(),
+    };
+    let shown = node.call(request).await.expect("the conversation exists");
+    shown.conversation.expect("a summary").queue
+}
+
 pub(super) fn a_send(id: &str, request_id: &str, text: &str) -> SendRequest {
     SendRequest {
         conversation_id: id.into(),
@@ -98,6 +107,15 @@ pub(super) async fn send_unary(
 }
 
 pub(super) async fn attach(node: &TestCell, id: &str, cursor: u64) -> Result<TestStream, Refusal> {
+    attach_as(node, Some(admin()), id, cursor).await
+}
+
+pub(super) async fn attach_as(
+    node: &TestCell,
+    principal: Option<Principal>,
+    id: &str,
+    cursor: u64,
+) -> Result<TestStream, Refusal> {
     let begin = ConversationStreamStart {
         conversation_id: id.into(),
         cursor,
@@ -109,6 +127,7 @@ pub(super) async fn attach(node: &TestCell, id: &str, cursor: u64) -> Result<Tes
     let request = Some(forward_stream_request::Request::Conversation(first));
     node.leader
         .open(ForwardStreamRequest {
+            principal: principal.map(Box::new),
             group: CELL.0,
             site: "fra".into(),
             request,

@@ -8,8 +8,8 @@ use platform::Executor;
 use platform::mailbox::{self, SendError};
 use ports::{CallResult, LeaderClient, OpenedStream, StreamRequest, StreamResponse};
 use proto_api::v1::{
-    ErrorReason, Refusal, ReloadConfigRequest, SendRequest, SetLogLevelRequest,
-    StreamConversationRequest, StreamConversationResponse, TranscriptItem,
+    CustomerTranscriptItem, ErrorReason, Refusal, ReloadConfigRequest, SendRequest,
+    SetLogLevelRequest, StreamConversationRequest, StreamConversationResponse,
     stream_conversation_request, stream_conversation_response,
 };
 use proto_internal::raft::v1::{
@@ -97,9 +97,9 @@ impl TwoNodes {
 }
 
 fn item(sequence: u64) -> StreamResponse {
-    let item = TranscriptItem {
+    let item = CustomerTranscriptItem {
         sequence,
-        ..TranscriptItem::default()
+        ..CustomerTranscriptItem::default()
     };
     let response = Some(stream_conversation_response::Response::Item(item));
     StreamResponse::Message(Box::new(forward_stream_response::Response::Conversation(
@@ -202,15 +202,17 @@ async fn stalled_client_buffers_one_window_and_gets_the_slow_consumer_error_last
 #[tokio::test(start_paused = true)]
 async fn unread_large_messages_are_bounded_by_the_byte_window() {
     fn large(sequence: u64) -> StreamResponse {
-        let mut item = TranscriptItem {
+        let mut item = CustomerTranscriptItem {
             sequence,
-            ..TranscriptItem::default()
+            ..CustomerTranscriptItem::default()
         };
-        let message = proto_api::v1::Message {
+        let message = proto_api::v1::CustomerMessage {
             text: "x".repeat(60_000),
             ..Default::default()
         };
-        item.content = Some(proto_api::v1::transcript_item::Content::Message(message));
+        item.content = Some(proto_api::v1::customer_transcript_item::Content::Message(
+            message,
+        ));
         let response = Some(stream_conversation_response::Response::Item(item));
         StreamResponse::Message(Box::new(forward_stream_response::Response::Conversation(
             StreamConversationResponse { response },

@@ -6,6 +6,7 @@
 
 mod actions;
 mod codes;
+mod customer;
 
 use std::time::Duration;
 
@@ -19,6 +20,7 @@ use crate::limits;
 
 pub use actions::{acd_refusal, action_error};
 pub use codes::code;
+pub use customer::for_customer;
 
 /// The `domain` field of every `google.rpc.ErrorInfo` that this API returns.
 pub const ERROR_DOMAIN: &str = "antiphon";

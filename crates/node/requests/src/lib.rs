@@ -9,6 +9,7 @@
 //! - [`metrics`] counts, times and traces each RPC.
 
 pub mod config_diff;
+pub mod customer_access;
 #[cfg(test)]
 mod enum_values_test;
 pub mod errors;

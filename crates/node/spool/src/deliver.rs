@@ -12,7 +12,7 @@ use cells::shard_map::ControlShardMap;
 use futures::{StreamExt as _, stream};
 use ports::LeaderClient as _;
 use proto_api::rpc::Rpc;
-use proto_api::v1::{ErrorReason, OpenRequest, Refusal, SendRequest};
+use proto_api::v1::{ErrorReason, OpenRequest, Principal, Refusal, SendRequest};
 use proto_internal::raft::v1::{ForwardCall, SpoolRecord};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -112,11 +112,16 @@ impl Spool {
                 // An operator dropped this message while earlier ones were being delivered.
                 continue;
             }
-            let SpoolRecord { message, open } = (*spooled).clone();
+            let SpoolRecord {
+                message,
+                open,
+                principal,
+            } = (*spooled).clone();
+            let sender = principal.as_ref();
             let opening = open.unwrap_or_default();
             let sent = match message {
-                Some(message) => self.deliver_one(message, opening).await,
-                None => self.open_conversation(opening).await,
+                Some(message) => self.deliver_one(message, opening, sender).await,
+                None => self.open_conversation(opening, sender).await,
             };
             match sent {
                 Ok(()) => {}
@@ -162,6 +167,7 @@ impl Spool {
         &self,
         message: SendRequest,
         otherwise: OpenRequest,
+        sender: Option<&Principal>,
     ) -> Result<(), Refusal> {
         let conversation = requests::validate::conversation(&message.conversation_id)?;
         let opening = OpenRequest {
@@ -172,7 +178,7 @@ impl Spool {
             ..otherwise
         };
 
-        let refusal = match self.call_leader(conversation.cell.0, message).await {
+        let refusal = match self.call_leader(conversation.cell.0, message, sender).await {
             Ok(()) => return Ok(()),
             Err(refusal) => refusal,
         };
@@ -185,14 +191,18 @@ impl Spool {
         if !ended {
             return Err(refusal);
         }
-        self.open_conversation(opening).await
+        self.open_conversation(opening, sender).await
     }
 
     /// Opens a conversation, or continues the one that the customer has opened elsewhere in the
     /// meantime.
-    async fn open_conversation(&self, opening: OpenRequest) -> Result<(), Refusal> {
+    async fn open_conversation(
+        &self,
+        opening: OpenRequest,
+        sender: Option<&Principal>,
+    ) -> Result<(), Refusal> {
         let home = self.home_cell(&opening)?;
-        self.call_leader(home.0, opening).await
+        self.call_leader(home.0, opening, sender).await
     }
 
     fn home_cell(&self, opening: &OpenRequest) -> Result<CellId, Refusal> {
@@ -204,10 +214,16 @@ impl Spool {
         )
     }
 
-    async fn call_leader(&self, group: u32, request: impl Rpc) -> Result<(), Refusal> {
+    async fn call_leader(
+        &self,
+        group: u32,
+        request: impl Rpc,
+        sender: Option<&Principal>,
+    ) -> Result<(), Refusal> {
         let call = ForwardCall {
             group,
             site: self.0.site.clone(),
+            principal: sender.cloned().map(Box::new),
             ..ForwardCall::new(&request)
         };
         self.0.forwarder.call(call).await.map(|_| ())

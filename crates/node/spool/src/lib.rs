@@ -3,7 +3,8 @@
 //! A client gets `SPOOLED` only after its message is durable on this node, and on a second node in
 //! the site if one responds. When the site reconnects, messages are delivered in order with their
 //! original request IDs, and each is removed only after it is acknowledged. Its text is not shown
-//! to agents or operators before delivery.
+//! to agents or operators before delivery. A message keeps its sender's principal, which the leader
+//! checks on delivery, and is spooled only for a customer that the sender may act for.
 //!
 //! `Spool` wraps the forwarder and intercepts customer messages. The `store` module manages the
 //! files, `deliver` retries in the background, `order` keeps new messages behind spooled ones, and
@@ -29,8 +30,9 @@ use control_state::ControlStateWatch;
 use forward::{Forwarder, call_timeout, millis};
 use platform::{Throttle, WallClock as _};
 use ports::{CallResult, LeaderClient, OpenedStream};
-use proto_api::v1::{CustomerAttribute, ErrorReason, OpenRequest, Refusal, SendRequest};
+use proto_api::v1::{CustomerAttribute, ErrorReason, OpenRequest, Principal, Refusal, SendRequest};
 use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest, SpoolRecord, SpoolResponse};
+use requests::customer_access::CustomerAccess;
 use requests::errors::{self, RefusalExt};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -166,12 +168,15 @@ impl Spool {
     /// Spools a customer message and returns the refusal to send to the client, normally `SPOOLED`.
     /// Returns `None` if the queue does not allow spooling or the write failed.
     async fn try_spool(&self, call: &ForwardCall) -> Option<Refusal> {
+        let sender = call.principal.as_deref()?;
+        let access = CustomerAccess::of(Some(sender)).ok()?;
         if let Some(message) = call.request::<SendRequest>() {
-            return self.spool_or_delegate(&message).await;
+            return self.spool_or_delegate(&message, sender).await;
         }
         let spooled = SpoolRecord {
             message: None,
-            open: Some(call.request()?),
+            open: Some(access.bind_open(call.request()?).ok()?),
+            principal: Some(sender.clone()),
         };
         self.store_and_replicate(spooled).await
     }
@@ -189,11 +194,15 @@ impl Spool {
     ///
     /// Only members know the conversation's queue, and most cells have one or two members per site.
     /// A former member does not know conversations that started after it left.
-    async fn spool_or_delegate(&self, message: &SendRequest) -> Option<Refusal> {
+    async fn spool_or_delegate(
+        &self,
+        message: &SendRequest,
+        sender: &Principal,
+    ) -> Option<Refusal> {
         let conversation = requests::validate::conversation(&message.conversation_id).ok()?;
         match self.0.cells.voting_replica(conversation.cell) {
-            Some(_) => self.spool_if_allowed(message).await,
-            None => self.delegate(conversation.cell, message).await,
+            Some(_) => self.spool_if_allowed(message, sender).await,
+            None => self.delegate(conversation.cell, message, sender).await,
         }
     }
 
@@ -251,7 +260,12 @@ impl Spool {
     }
 
     /// Delegates spooling to a node in this site that is a voter in the cell.
-    async fn delegate(&self, cell: CellId, message: &SendRequest) -> Option<Refusal> {
+    async fn delegate(
+        &self,
+        cell: CellId,
+        message: &SendRequest,
+        sender: &Principal,
+    ) -> Option<Refusal> {
         let site_nodes = {
             let control = self.0.control.latest();
             let cell = control.cells.get(&cell)?;
@@ -264,6 +278,7 @@ impl Spool {
         let request = SpoolRecord {
             message: Some(message.clone()),
             open: None,
+            principal: Some(sender.clone()),
         };
         match self
             .0
@@ -280,9 +295,10 @@ impl Spool {
     }
 
     /// Spools a message if its conversation's queue allows that, according to the local replica.
-    async fn spool_if_allowed(&self, message: &SendRequest) -> Option<Refusal> {
+    async fn spool_if_allowed(&self, message: &SendRequest, sender: &Principal) -> Option<Refusal> {
         let spooled = SpoolRecord {
-            open: Some(self.fallback_open_request(message)?),
+            open: Some(self.fallback_open_request(message, sender)?),
+            principal: Some(sender.clone()),
             message: Some(message.clone()),
         };
         self.store_and_replicate(spooled).await
@@ -308,9 +324,13 @@ impl Spool {
     }
 
     /// Builds the open request to use if the conversation has ended by the time the message is
-    /// delivered. Returns `None` if the queue does not allow spooling or the local replica does not
-    /// have the conversation.
-    fn fallback_open_request(&self, message: &SendRequest) -> Option<OpenRequest> {
+    /// delivered. Returns `None` if the queue does not allow spooling, the local replica does not
+    /// have the conversation, or it belongs to a customer that `sender` may not act for.
+    fn fallback_open_request(
+        &self,
+        message: &SendRequest,
+        sender: &Principal,
+    ) -> Option<OpenRequest> {
         let id = requests::validate::conversation(&message.conversation_id).ok()?;
         let cell = self.0.cells.voting_replica(id.cell)?;
         let found = cell
@@ -318,7 +338,7 @@ impl Spool {
             .with(|cell, _| spoolable_conversation(cell, id).map(opening))?;
         Some(OpenRequest {
             request_id: message.request_id.clone(),
-            ..found
+            ..on_behalf_of(sender, found)?
         })
     }
 
@@ -372,7 +392,8 @@ impl Spool {
     ) -> Result<SpoolResponse, Refusal> {
         if spooled.open.is_none() {
             let message = spooled.message.unwrap_or_default();
-            return match self.spool_if_allowed(&message).await {
+            let sender = spooled.principal.unwrap_or_default();
+            return match self.spool_if_allowed(&message, &sender).await {
                 Some(response) if response.reason() == ErrorReason::Spooled => Ok(SpoolResponse {}),
                 Some(refusal) => Err(refusal),
                 None => Err(errors::not_leader(None)),
@@ -437,6 +458,17 @@ fn opening(conversation: &Conversation) -> OpenRequest {
     }
 }
 
+/// Restricts a request from [`opening`] to what `sender` may request. Returns `None` if the sender
+/// may not act for its customer.
+fn on_behalf_of(sender: &Principal, mut opening: OpenRequest) -> Option<OpenRequest> {
+    let access = CustomerAccess::of(Some(sender)).ok()?;
+    if let CustomerAccess::Only(_) = access {
+        opening.attributes.clear();
+        opening.synthetic = false;
+    }
+    access.bind_open(opening).ok()
+}
+
 /// Returns true if the message did not reach a working leader or its outcome is unknown. Spooling
 /// it is safe in both cases.
 fn is_leader_unavailable(refusal: &Refusal) -> bool {
@@ -463,5 +495,41 @@ fn id_reused(request_id: &str) -> Refusal {
     match requests::validate::parse_request_id(request_id) {
         Ok(request_id) => errors::acd_refusal(&Refused::RequestIdReused { request_id }),
         Err(refusal) => refusal,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto_api::v1::Role;
+
+    use super::*;
+
+    #[test]
+    fn message_is_spooled_only_for_the_senders_own_conversation() {
+        let sender = |role: Role, name: &str| Principal {
+            role: role.into(),
+            account: "web".into(),
+            name: name.into(),
+            ..Principal::default()
+        };
+        let ann = OpenRequest {
+            account: "web".into(),
+            customer: "ann".into(),
+            attributes: vec![CustomerAttribute {
+                name: "level".into(),
+                value: "gold".into(),
+            }],
+            ..OpenRequest::default()
+        };
+        let fallback = |role, name| on_behalf_of(&sender(role, name), ann.clone());
+        assert_eq!(fallback(Role::Customer, "eve"), None);
+        assert_eq!(fallback(Role::Unspecified, "ann"), None);
+        assert_eq!(fallback(Role::Admin, "root"), Some(ann.clone()));
+        assert!(
+            fallback(Role::Customer, "ann")
+                .unwrap()
+                .attributes
+                .is_empty()
+        );
     }
 }

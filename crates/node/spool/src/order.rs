@@ -11,6 +11,7 @@ use std::time::Duration;
 use forward::call_timeout;
 use proto_api::v1::{OpenRequest, SendRequest, stream_conversation_request};
 use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest, forward_stream_request};
+use requests::customer_access::CustomerAccess;
 use tokio::time::timeout;
 use types::ids::CellId;
 
@@ -37,6 +38,11 @@ impl Spool {
                 .request::<SendRequest>()
                 .and_then(|message| self.conversation_customer(&message.conversation_id)),
         };
+        // A stranger must neither wait for another customer's messages nor learn that they exist.
+        let access = CustomerAccess::of(call.principal.as_deref()).ok();
+        let sender = sender.filter(|(account, customer)| {
+            access.is_some_and(|access| access.allows(account, customer))
+        });
         let Some(sender) = sender else {
             return true;
         };

@@ -44,7 +44,7 @@ pub(crate) struct StreamStart {
 #[allow(clippy::large_enum_variant, reason = "events are short-lived")]
 pub enum ConversationEvent {
     /// The next transcript item.
-    Item(api::TranscriptItem),
+    Item(api::CustomerTranscriptItem),
     /// A message passed to [`Conversation::submit`] was stored durably.
     Acked(api::SendResponse),
     /// A message passed to [`Conversation::submit`] was not stored. The draft is returned
@@ -60,9 +60,9 @@ pub enum ConversationEvent {
         site: String,
     },
     /// A typing indicator or read receipt from a participant.
-    Indicator(api::Indicator),
+    Indicator(api::CustomerIndicator),
     /// The conversation's state, assigned agent or queue position changed.
-    Summary(api::ConversationSummary),
+    Summary(api::CustomerConversationSummary),
     /// Service is interrupted. Messages are not acknowledged until it recovers.
     Interrupted {
         /// Milliseconds since a quorum last confirmed the cell's leader, as reported by the server,

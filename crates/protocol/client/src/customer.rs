@@ -14,29 +14,13 @@ use tonic::transport::Channel;
 use crate::call::{CallEffect, CallPolicy, ClientCore};
 use crate::conversation_stream::{Conversation, StreamStart};
 use crate::error::{CallError, CallErrorKind};
+use crate::transcript::{CustomerTranscript, PAGE_ITEMS, PAGES_MAX, check_no_gap, too_many_pages};
 use crate::unary::calls;
-
-/// Number of transcript items requested per page.
-const PAGE_ITEMS: u32 = 500;
-/// Maximum number of pages to read. The largest conversation takes about 50, so more than this
-/// indicates a server bug.
-const PAGES_MAX: usize = 128;
 
 /// Client for customer operations, such as opening a conversation and sending messages.
 #[derive(Clone)]
 pub struct Customer {
     core: Arc<ClientCore>,
-}
-
-/// The complete transcript of a conversation.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Transcript {
-    /// The state of the conversation when the last page was read.
-    pub conversation: api::ConversationSummary,
-    /// All items, numbered consecutively from 1.
-    pub items: Vec<api::TranscriptItem>,
-    /// Internal notes, if they were requested.
-    pub notes: Vec<api::InternalNote>,
 }
 
 impl Customer {
@@ -157,55 +141,28 @@ impl Customer {
         )
     }
 
-    /// Reads a whole transcript, page by page.
-    pub async fn transcript(&self, conversation_id: &str) -> Result<Transcript, CallError> {
-        self.read_all(conversation_id, false).await
-    }
-
-    /// Reads a whole transcript including internal notes, which must not be shown to customers.
-    pub async fn transcript_with_notes(
-        &self,
-        conversation_id: &str,
-    ) -> Result<Transcript, CallError> {
-        self.read_all(conversation_id, true).await
-    }
-
-    async fn read_all(&self, id: &str, with_notes: bool) -> Result<Transcript, CallError> {
-        let mut read = Transcript::default();
+    /// Reads a whole transcript as the customer sees it, page by page.
+    pub async fn transcript(&self, conversation_id: &str) -> Result<CustomerTranscript, CallError> {
+        let mut read = CustomerTranscript::default();
         for _ in 0..PAGES_MAX {
             let after_sequence = read.items.last().map_or(0, |item| item.sequence);
             let page = self
                 .get_transcript(api::GetTranscriptRequest {
-                    conversation_id: id.to_owned(),
+                    conversation_id: conversation_id.to_owned(),
                     after_sequence,
                     page_size: PAGE_ITEMS,
-                    with_notes,
-                    after_note: read.notes.last().map_or(0, |note| note.number),
                 })
                 .await?;
-            let expected = after_sequence + 1..;
-            if let Some((item, _)) = page
-                .items
-                .iter()
-                .zip(expected)
-                .find(|(item, expected)| item.sequence != *expected)
-            {
-                let message = format!(
-                    "the transcript of {id} has a gap before item {}",
-                    item.sequence
-                );
-                return Err(CallError::local(CallErrorKind::Internal, message));
-            }
-            let ended = (!page.has_more || page.items.is_empty()) && !page.has_more_notes;
+            let sequences = page.items.iter().map(|item| item.sequence);
+            check_no_gap(conversation_id, after_sequence, sequences)?;
+            let ended = !page.has_more || page.items.is_empty();
             read.items.extend(page.items);
-            read.notes.extend(page.notes);
             read.conversation = page.conversation.unwrap_or_default();
             if ended {
                 return Ok(read);
             }
         }
-        let message = format!("the transcript of {id} exceeds the limit of {PAGES_MAX} pages");
-        Err(CallError::local(CallErrorKind::Internal, message))
+        Err(too_many_pages(conversation_id))
     }
 }
 

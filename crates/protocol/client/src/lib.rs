@@ -55,6 +55,7 @@ mod reconnect;
 mod spooled;
 mod stream_driver;
 mod supervisor;
+mod transcript;
 mod unary;
 
 use std::sync::Arc;
@@ -66,7 +67,7 @@ pub use agent_session::{
 };
 pub use backoff::Backoff;
 pub use conversation_stream::{Conversation, ConversationEvent, ConversationWriter, UnsentMessage};
-pub use customer::{Customer, Transcript};
+pub use customer::Customer;
 pub use deps::{BoxIo, ClientDeps, Dial, Io, RandomSource, Spawn};
 pub use error::{CallError, CallErrorKind, REQUEST_ID, reason_name};
 pub use operator::Operator;
@@ -76,6 +77,7 @@ pub use options::{
 };
 pub use proto_api::v1 as api;
 pub use supervisor::{StatsWatcher, Supervisor};
+pub use transcript::{CustomerTranscript, Transcript};
 
 use crate::call::ClientCore;
 

@@ -16,6 +16,7 @@ use crate::backoff::Backoff;
 use crate::call::ClientCore;
 use crate::error::{CallError, CallErrorKind};
 use crate::pool::{ConnectionLease, EndpointPreference};
+use crate::transcript::{self, Transcript};
 use crate::unary::calls;
 
 /// Number of agents requested per page.
@@ -69,6 +70,8 @@ impl Supervisor {
         list_conversations(api::ListConversationsRequest) -> api::ListConversationsResponse, Reads;
         /// Returns one conversation and its routing decisions.
         get_conversation(api::GetConversationRequest) -> api::GetConversationResponse, Reads;
+        /// Reads one page of a transcript, with internal notes.
+        get_transcript(api::SupervisorServiceGetTranscriptRequest) -> api::SupervisorServiceGetTranscriptResponse, Reads;
         /// Searches archived conversations and returns one page, newest first.
         search_archive(api::SearchArchiveRequest) -> api::SearchArchiveResponse, Reads;
         /// Returns a historical report on ended conversations, by queue and day.
@@ -100,6 +103,32 @@ impl Supervisor {
         explain_conversation(api::ExplainConversationRequest) -> api::ExplainConversationResponse, Reads;
         /// Explains why an agent is not receiving work, or not receiving more.
         explain_agent(api::ExplainAgentRequest) -> api::ExplainAgentResponse, Reads;
+    }
+
+    /// Reads a whole transcript as staff see it, with internal notes, page by page.
+    pub async fn transcript(&self, conversation_id: &str) -> Result<Transcript, CallError> {
+        let mut read = Transcript::default();
+        for _ in 0..transcript::PAGES_MAX {
+            let after_sequence = read.items.last().map_or(0, |item| item.sequence);
+            let page = self
+                .get_transcript(api::SupervisorServiceGetTranscriptRequest {
+                    conversation_id: conversation_id.to_owned(),
+                    after_sequence,
+                    page_size: transcript::PAGE_ITEMS,
+                    after_note: read.notes.last().map_or(0, |note| note.number),
+                })
+                .await?;
+            let sequences = page.items.iter().map(|item| item.sequence);
+            transcript::check_no_gap(conversation_id, after_sequence, sequences)?;
+            let ended = (!page.has_more || page.items.is_empty()) && !page.has_more_notes;
+            read.items.extend(page.items);
+            read.notes.extend(page.notes);
+            read.conversation = page.conversation.unwrap_or_default();
+            if ended {
+                return Ok(read);
+            }
+        }
+        Err(transcript::too_many_pages(conversation_id))
     }
 
     /// Returns all agents of `site` (or of all sites, if it is empty), merged into one page.

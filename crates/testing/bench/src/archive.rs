@@ -14,7 +14,7 @@ use anyhow::{Context as _, bail};
 use cli_kit::dialogue::Dialogue;
 use cli_kit::latency::{LatencyHistogram, Percentiles};
 use client::CallError;
-use client::api::{self, transcript_item};
+use client::api::{self, customer_transcript_item};
 use futures::{StreamExt as _, TryStreamExt as _};
 use grpc::api::v1::supervisor_service_client::SupervisorServiceClient;
 use serde::Serialize;
@@ -336,8 +336,11 @@ async fn disk_bytes_per_conversation(cluster: &LocalCluster, count: u64) -> anyh
     Ok((largest.unwrap_or(0) as f64 / count as f64).round())
 }
 
-fn is_message(item: &api::TranscriptItem) -> bool {
-    matches!(item.content, Some(transcript_item::Content::Message(_)))
+fn is_message(item: &api::CustomerTranscriptItem) -> bool {
+    matches!(
+        item.content,
+        Some(customer_transcript_item::Content::Message(_))
+    )
 }
 
 /// Times sequential lookups of the sampled conversations, in a scattered order.

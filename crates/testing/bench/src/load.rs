@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use client::api::{
-    self, stream_conversation_request, stream_conversation_response, transcript_item,
+    self, customer_transcript_item, stream_conversation_request, stream_conversation_response,
 };
 use futures::{StreamExt as _, TryStreamExt as _};
 use grpc::api::v1::conversation_service_client::ConversationServiceClient;
@@ -232,8 +232,8 @@ async fn read_responses(
 
 async fn read_items(closed_loop: ClosedLoop, index: usize, mut attached: AttachedStream) {
     while let Ok(Some(message)) = attached.responses.message().await {
-        if let Some(stream_conversation_response::Response::Item(api::TranscriptItem {
-            content: Some(transcript_item::Content::Message(message)),
+        if let Some(stream_conversation_response::Response::Item(api::CustomerTranscriptItem {
+            content: Some(customer_transcript_item::Content::Message(message)),
             ..
         })) = message.response
         {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::api::OpenRequest;
-use client::api::transcript_item::Content;
+use client::api::customer_transcript_item::Content;
 use client::{
     AgentLogin, AgentSession, AgentSessionEvent, BoxIo, Client, ClientDeps, Conversation,
     ConversationEvent, Options,
@@ -194,7 +194,7 @@ pub(crate) async fn open_conversation_as(client: &Client, customer: &str) -> Str
 
 pub(crate) async fn texts(client: &Client, conversation: &str) -> Vec<String> {
     let transcript = client.customer().transcript(conversation).await.unwrap();
-    let message = |item: client::api::TranscriptItem| match item.content {
+    let message = |item: client::api::CustomerTranscriptItem| match item.content {
         Some(Content::Message(message)) => Some(message.text),
         _ => None,
     };

@@ -435,7 +435,7 @@ async fn assert_readable(client: &Client, ids: &[String], markers: &Markers) {
             conversation_id: id.clone(),
         };
         let details = client.supervisor().get_conversation(get).await.unwrap();
-        let transcript = client.customer().transcript_with_notes(id).await.unwrap();
+        let transcript = client.supervisor().transcript(id).await.unwrap();
         staff += &format!("{details:?} {transcript:?}");
         customer += &format!("{:?}", client.customer().transcript(id).await.unwrap());
         let mut stream = client.customer().stream_conversation(id, 0);

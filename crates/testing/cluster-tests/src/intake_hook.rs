@@ -90,9 +90,12 @@ async fn hook_chooses_the_queue_and_failures_fall_back_to_the_routing_config() {
             ..OpenRequest::default()
         };
         let opened = client.customer().open(request).await;
-        opened
-            .expect("the conversation opens even if the hook fails")
-            .queue
+        let opened = opened.expect("the conversation opens even if the hook fails");
+        let read = client
+            .supervisor()
+            .transcript(&opened.conversation_id)
+            .await;
+        read.unwrap().conversation.queue
     };
     let usual = queue_for("no").await;
     assert_ne!(usual, "vip");

@@ -419,7 +419,7 @@ async fn isolated_site_refuses_closed_queue_instead_of_spooling() {
     let refused = here.customers.open(opening).await.unwrap_err();
     let info = refused.get_details_error_info().unwrap();
     assert_eq!(info.reason, "QUEUE_CLOSED", "{refused:?}");
-    assert_eq!(info.metadata["text"], "We open again: -");
+    assert_eq!(info.metadata["customerText"], "We open again: -");
     assert_eq!(sha.inspector().spooled_messages(), 0);
     sha.kill().await;
 }

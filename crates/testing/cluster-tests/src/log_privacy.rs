@@ -104,7 +104,8 @@ pub(crate) async fn dialogue(env: &Env, customers: &Client, agents: &Client) {
     let stale = session.reply(&id, epoch + 7, refused).await;
     assert!(stale.is_err(), "the owner epoch is stale");
     let customer = customers.customer();
-    customer.transcript_with_notes(&id).await.unwrap();
+    customer.transcript(&id).await.unwrap();
+    customers.supervisor().transcript(&id).await.unwrap();
     session.close(&id, epoch, reason).await.unwrap();
     let rating = RateRequest {
         conversation_id: id.clone(),

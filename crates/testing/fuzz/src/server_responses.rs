@@ -26,10 +26,12 @@ use prost::Message;
 use proto_api::v1::{
     ActionDone, ActionRefused, AgentSessionResponse, AgentSessionWelcome, AssignedConversation,
     ConversationItem, ConversationRemoved, ConversationStreamRefusal, ConversationStreamWelcome,
-    ConversationSummary, Endpoint, ErrorReason, GetTranscriptResponse, Indicator, Interrupted,
-    Message as ApiMessage, Offer, OfferEnded, ReplyRequest, SendRequest, SendResponse,
-    SnapshotComplete, StreamConversationResponse, StreamEnded, TranscriptItem,
-    agent_session_request, agent_session_response, stream_conversation_response, transcript_item,
+    ConversationSummary, CustomerConversationSummary, CustomerIndicator, CustomerMessage,
+    CustomerTranscriptItem, Endpoint, ErrorReason, Interrupted, Message as ApiMessage, Offer,
+    OfferEnded, ReplyRequest, SendRequest, SendResponse, SnapshotComplete,
+    StreamConversationResponse, StreamEnded, SupervisorServiceGetTranscriptResponse,
+    TranscriptItem, agent_session_request, agent_session_response, customer_transcript_item,
+    stream_conversation_response, transcript_item,
 };
 use tonic::{Code, Status};
 
@@ -178,7 +180,7 @@ fn check_error(error: &CallError) {
 }
 
 async fn transcript(client: Client) {
-    match client.customer().transcript_with_notes(CONVERSATION).await {
+    match client.supervisor().transcript(CONVERSATION).await {
         Ok(read) => {
             let numbers = read.items.iter().map(|item| item.sequence);
             assert!(
@@ -358,6 +360,26 @@ fn item(sequence: u64) -> TranscriptItem {
     }
 }
 
+fn customer_item(sequence: u64) -> CustomerTranscriptItem {
+    let payload = CustomerMessage {
+        request_id: format!("m-{sequence}"),
+        text: "你好".to_owned(),
+        ..CustomerMessage::default()
+    };
+    CustomerTranscriptItem {
+        sequence,
+        content: Some(customer_transcript_item::Content::Message(payload)),
+        ..CustomerTranscriptItem::default()
+    }
+}
+
+fn customer_summary() -> CustomerConversationSummary {
+    CustomerConversationSummary {
+        conversation_id: CONVERSATION.to_owned(),
+        ..CustomerConversationSummary::default()
+    }
+}
+
 fn summary() -> ConversationSummary {
     ConversationSummary {
         conversation_id: CONVERSATION.to_owned(),
@@ -375,11 +397,11 @@ fn endpoints() -> Vec<Endpoint> {
 }
 
 fn pages() -> Vec<Vec<u8>> {
-    let page = |items: Vec<TranscriptItem>, has_more| GetTranscriptResponse {
+    let page = |items: Vec<TranscriptItem>, has_more| SupervisorServiceGetTranscriptResponse {
         conversation: Some(summary()),
         items,
         has_more,
-        ..GetTranscriptResponse::default()
+        ..SupervisorServiceGetTranscriptResponse::default()
     };
     let pages = [
         page(vec![item(1), item(2)], true),
@@ -392,10 +414,10 @@ fn customer_responses() -> Vec<Vec<u8>> {
     use stream_conversation_response::Response;
     let payload = [
         Response::Welcome(ConversationStreamWelcome {
-            conversation: Some(summary()),
+            conversation: Some(customer_summary()),
             endpoints: endpoints(),
         }),
-        Response::Item(item(1)),
+        Response::Item(customer_item(1)),
         Response::Refused(ConversationStreamRefusal {
             request_id: REQUEST_ID.to_owned(),
             refusal: Some(requests::errors::outcome_unknown()),
@@ -405,9 +427,9 @@ fn customer_responses() -> Vec<Vec<u8>> {
             sequence: 2,
             ..SendResponse::default()
         }),
-        Response::Item(item(2)),
-        Response::Indicator(Indicator::default()),
-        Response::Summary(summary()),
+        Response::Item(customer_item(2)),
+        Response::Indicator(CustomerIndicator::default()),
+        Response::Summary(customer_summary()),
         Response::Interrupted(Interrupted { since_ms: 500 }),
         Response::Ended(ended()),
     ];

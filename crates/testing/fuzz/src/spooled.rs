@@ -83,6 +83,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let messages = [None, Some(sent)].map(|message| SpoolRecord {
         message,
         open: Some(opening.clone()),
+        principal: None,
     });
     messages.map(written).to_vec()
 }

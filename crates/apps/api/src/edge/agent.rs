@@ -55,7 +55,8 @@ impl Edge {
         request: Request<Streaming<AgentSessionRequest>>,
     ) -> Result<Responses<AgentSessionResponse>, Status> {
         let trace = trace_parent(request.metadata().as_ref());
-        stream::start::<AgentStreamKind>(self, inbound_stream(request), trace)
+        let principal = stream::principal_of(&request);
+        stream::start::<AgentStreamKind>(self, inbound_stream(request), trace, principal)
     }
 
     async fn log_in(

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use platform::trace::{TRACEPARENT, TraceContext};
 use ports::{CallResult, Caller};
 use proto_api::rpc::{Rpc, decode_response};
-use proto_api::v1::{ErrorReason, Refusal};
+use proto_api::v1::{ErrorReason, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{self, RefusalExt, refusal};
 use requests::methods::{Dispatch, Method, Target};
@@ -46,6 +46,15 @@ impl Edge {
             traceparent: trace.map(|trace| trace.to_string()).unwrap_or_default(),
             ..ForwardCall::default()
         };
+        let role = call.principal.as_ref().map(|principal| principal.role());
+        match self.dispatch(method, call).await {
+            Err(refusal) if role == Some(Role::Customer) => Err(errors::for_customer(refusal)),
+            result => result,
+        }
+    }
+
+    /// Runs the handler of a call on this node, or forwards the call to its target.
+    async fn dispatch(&self, method: &Method, call: ForwardCall) -> CallResult {
         let (target, payload) = match &method.dispatch {
             Dispatch::Local(handlers) => return handlers.call(&call).await,
             Dispatch::Forward(route) => route(&call)?,

@@ -6,6 +6,7 @@ use proto_api::v1::{
     OpenRequest, OpenResponse, Refusal, StreamConversationRequest, StreamConversationResponse,
 };
 use proto_internal::raft::v1::ForwardCall;
+use requests::customer_access::CustomerAccess;
 use requests::methods::Handlers;
 use requests::metrics::trace_parent;
 use requests::{normalize, validate};
@@ -27,7 +28,13 @@ impl Edge {
         request: &OpenRequest,
         call: &ForwardCall,
     ) -> Result<OpenResponse, Refusal> {
-        let request = &normalize::open(request.clone());
+        let mut request = normalize::open(request.clone());
+        // The token determines the customer, and so the cell. The leader refuses any caller that
+        // may act for no customer.
+        if let Ok(access) = CustomerAccess::of(call.principal.as_deref()) {
+            request = access.bind_open(request)?;
+        }
+        let request = &request;
         validate::open(request)?;
         let cell = self
             .locator()
@@ -43,6 +50,7 @@ impl Edge {
         request: Request<Streaming<StreamConversationRequest>>,
     ) -> Result<Responses<StreamConversationResponse>, Status> {
         let trace = trace_parent(request.metadata().as_ref());
-        stream::start::<CustomerStreamKind>(self, inbound_stream(request), trace)
+        let principal = stream::principal_of(&request);
+        stream::start::<CustomerStreamKind>(self, inbound_stream(request), trace, principal)
     }
 }

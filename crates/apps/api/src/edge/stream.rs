@@ -16,8 +16,8 @@ use std::task::{Context, Poll};
 use futures::future::BoxFuture;
 use futures::{FutureExt, Stream, StreamExt};
 use platform::trace::TraceParent;
-use ports::{OpenedStream, ResponseStream, StreamResponse};
-use proto_api::v1::{ErrorReason, Refusal, StreamEnded};
+use ports::{Caller, OpenedStream, ResponseStream, StreamResponse};
+use proto_api::v1::{ErrorReason, Principal, Refusal, StreamEnded};
 use proto_internal::raft::v1::{
     ForwardStreamRequest, forward_stream_request, forward_stream_response,
 };
@@ -127,7 +127,8 @@ type Opening = BoxFuture<'static, Result<AcceptedStream, Refusal>>;
 /// Starts a client stream. The response stream is returned immediately, before the first message
 /// arrives.
 ///
-/// `trace_parent` is the client's trace context. Each traced message gets its own span.
+/// `trace_parent` is the client's trace context. Each traced message gets its own span. The leader
+/// checks the rights of `principal`, the authenticated caller.
 ///
 /// # Errors
 ///
@@ -136,6 +137,7 @@ pub(crate) fn start<K: StreamKind + Default>(
     edge: &Edge,
     inbound: impl Inbound<K::Up>,
     trace_parent: Option<TraceParent>,
+    principal: Option<Principal>,
 ) -> Result<Responses<K::Down>, Status> {
     let node = edge.cluster().node_name();
     if edge.cluster().draining() {
@@ -143,7 +145,13 @@ pub(crate) fn start<K: StreamKind + Default>(
     }
     let permit = edge.streams().admit(&node).map_err(errors::status)?;
     let refused = Arc::new(EdgeRefusals::new(permit.signal.clone()));
-    let opening = open::<K, _>(edge.clone(), inbound, refused.clone(), trace_parent);
+    let opening = open::<K, _>(
+        edge.clone(),
+        inbound,
+        refused.clone(),
+        trace_parent,
+        principal,
+    );
     Ok(Box::pin(ClientResponseStream {
         kind: K::default(),
         edge: edge.clone(),
@@ -156,12 +164,18 @@ pub(crate) fn start<K: StreamKind + Default>(
     }))
 }
 
+/// Returns the caller that the API server authenticated for a request.
+pub(crate) fn principal_of<T>(request: &tonic::Request<T>) -> Option<Principal> {
+    request.extensions().get::<Caller>()?.principal.clone()
+}
+
 /// Reads the first message and opens the stream at the leader.
 async fn open<K: StreamKind, I: Inbound<K::Up>>(
     edge: Edge,
     mut inbound: I,
     refused: Arc<EdgeRefusals<K::Down>>,
     trace_parent: Option<TraceParent>,
+    principal: Option<Principal>,
 ) -> Result<AcceptedStream, Refusal> {
     let first = timeout(limits::FIRST_MESSAGE_WAIT, inbound.next())
         .await
@@ -170,7 +184,8 @@ async fn open<K: StreamKind, I: Inbound<K::Up>>(
         .map_err(|status| {
             read_error_refusal(&status).unwrap_or_else(|| stream_protocol("the client disconnected before sending the first message"))
         })?;
-    let (params, first) = K::begin(&edge, first)?;
+    let (params, mut first) = K::begin(&edge, first)?;
+    first.principal = principal.map(Box::new);
     let opened = timeout(limits::OPEN_STREAM_WAIT, edge.leader_client().open(first))
         .await
         .map_err(|_| not_leader(None))??;

@@ -10,7 +10,8 @@ use prost::Message;
 use proto_api::v1::stream_conversation_request::Request as CustomerRequest;
 use proto_api::v1::stream_conversation_response::Response as CustomerResponse;
 use proto_api::v1::{
-    ConversationStreamStart, StreamConversationRequest, StreamConversationResponse, TranscriptItem,
+    ConversationStreamStart, CustomerTranscriptItem, StreamConversationRequest,
+    StreamConversationResponse,
 };
 use proto_internal::raft::v1::forward_stream_response;
 use tokio::time::timeout;
@@ -65,9 +66,9 @@ async fn grpc_web_stream_stays_open_after_request_body_ends() {
         "the leader must not see the client disconnect"
     );
     let item = StreamConversationResponse {
-        response: Some(CustomerResponse::Item(TranscriptItem {
+        response: Some(CustomerResponse::Item(CustomerTranscriptItem {
             sequence: 1,
-            ..TranscriptItem::default()
+            ..CustomerTranscriptItem::default()
         })),
     };
     let live = forward_stream_response::Response::Conversation(item.clone());

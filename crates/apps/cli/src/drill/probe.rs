@@ -159,12 +159,12 @@ fn is_answered<A>(answer: &Result<A, CallError>) -> bool {
 }
 
 async fn read(client: &Client, id: &str) -> Result<Vec<TranscriptItem>, CallError> {
-    let request = api::GetTranscriptRequest {
+    let request = api::SupervisorServiceGetTranscriptRequest {
         conversation_id: id.to_owned(),
         page_size: ITEMS_MAX,
-        ..api::GetTranscriptRequest::default()
+        ..Default::default()
     };
-    let read = client.customer().get_transcript(request).await?;
+    let read = client.supervisor().get_transcript(request).await?;
     Ok(read.items.into_iter().map(without_display_names).collect())
 }
 

@@ -150,7 +150,7 @@ impl ReplayContext {
     pub async fn read_back(&self, conversation_id: &str) -> anyhow::Result<Transcript> {
         let began = Instant::now();
         loop {
-            let error = match self.reader.customer().transcript(conversation_id).await {
+            let error = match self.reader.supervisor().transcript(conversation_id).await {
                 Ok(transcript) => return Ok(transcript),
                 Err(error) => error,
             };

@@ -129,12 +129,6 @@ fn summary_at(state: StateAt<'_>, found: &Conversation, position: u64) -> Conver
     }
 }
 
-/// Removes the fields that only agents and supervisors may see.
-pub(crate) fn redact_for_customer(summary: &mut ConversationSummary) {
-    summary.attributes.clear();
-    summary.close_reason.clear();
-}
-
 /// Converts a conversation phase into its API state.
 pub(crate) fn conversation_state(phase: &Phase) -> ConversationState {
     match phase {

@@ -96,7 +96,7 @@ fn first_cases() -> Vec<Case> {
                 by_config: true,
             },
             R::QueuePaused,
-            &["byRoutingConfig", "queue", "text"],
+            &["byRoutingConfig", "customerText", "queue"],
         ),
     ]
 }
@@ -116,7 +116,7 @@ fn second_cases() -> Vec<Case> {
                 retry_after_ms,
             },
             R::QueueFull,
-            &["limit", "queue", "text"],
+            &["customerText", "limit", "queue"],
         ),
         (
             Domain::AccountNotFound {
@@ -397,7 +397,7 @@ fn seventh_cases() -> Vec<Case> {
                 text: "tomorrow".into(),
             },
             R::QueueClosed,
-            &["opensWallMs", "queue", "text"],
+            &["customerText", "opensWallMs", "queue"],
         ),
         (
             Domain::AgentOutsideResidency {

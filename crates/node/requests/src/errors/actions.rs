@@ -7,7 +7,9 @@ use acd::refusal::Refusal as Domain;
 use actors::CellActionError;
 use proto_api::v1::{ErrorReason as R, Refusal};
 
-use super::{RefusalExt, disks_full, not_leader, outcome_unknown, quorum_lost, refusal};
+use super::{
+    CUSTOMER_TEXT_KEY, RefusalExt, disks_full, not_leader, outcome_unknown, quorum_lost, refusal,
+};
 
 /// Retry hint during a rolling upgrade, in milliseconds.
 const RETRY_UPGRADE_MS: u64 = 1_000;
@@ -145,7 +147,7 @@ fn not_allowed(refused: &Domain) -> Refusal {
     refusal(R::NotAllowed, format!("{refused}; {hint}"))
 }
 
-/// Maps refusals related to a queue. The `text` metadata is the message to show to the customer.
+/// Maps refusals related to a queue. `customerText` is the message to show to the customer.
 fn queue(refused: &Domain) -> Refusal {
     let build = |reason| refusal(reason, refused.to_string());
     match refused {
@@ -155,7 +157,7 @@ fn queue(refused: &Domain) -> Refusal {
             by_config,
         } => build(R::QueuePaused)
             .with("queue", queue)
-            .with("text", text)
+            .with(CUSTOMER_TEXT_KEY, text)
             .with("byRoutingConfig", by_config),
         Domain::QueueClosed {
             queue,
@@ -164,7 +166,7 @@ fn queue(refused: &Domain) -> Refusal {
         } => build(R::QueueClosed)
             .with("queue", queue)
             .with("opensWallMs", opens_wall_ms)
-            .with("text", text),
+            .with(CUSTOMER_TEXT_KEY, text),
         Domain::QueueAlreadyPaused {
             queue,
             by,
@@ -199,7 +201,7 @@ fn queue(refused: &Domain) -> Refusal {
         } => build(R::QueueFull)
             .with("queue", queue)
             .with("limit", limit)
-            .with("text", text)
+            .with(CUSTOMER_TEXT_KEY, text)
             .retry((*retry_after_ms).max(1)),
         Domain::QueueNotFound { queue } => build(R::QueueNotFound).with("queue", queue),
         _ => build(R::Internal),

@@ -16,6 +16,7 @@ fn message(conversation: &str, id: &str, text: &str) -> SpoolRecord {
     SpoolRecord {
         message: Some(message),
         open: Some(opening(conversation, id, "")),
+        principal: None,
     }
 }
 
@@ -71,6 +72,7 @@ async fn opening_message_precedes_later_messages_and_is_deduplicated() {
     let first = |text| SpoolRecord {
         message: None,
         open: Some(opening("ann", "1", text)),
+        principal: None,
     };
     spool_store.insert(first("hello")).await.unwrap();
     spool_store
@@ -204,6 +206,7 @@ async fn per_customer_limit_leaves_space_for_other_customers() {
     let make_message = |customer, number: usize| SpoolRecord {
         message: None,
         open: Some(opening(customer, &number.to_string(), "hello?")),
+        principal: None,
     };
     for number in 0..MESSAGES_MAX {
         let inserted = spool_store.insert(make_message("ann", number)).await;

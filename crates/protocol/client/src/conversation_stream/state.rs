@@ -367,7 +367,7 @@ impl ConversationStreamState {
         steps
     }
 
-    fn on_item(&mut self, item: api::TranscriptItem) -> Vec<Step> {
+    fn on_item(&mut self, item: api::CustomerTranscriptItem) -> Vec<Step> {
         if item.sequence < self.cursor || (item.sequence == self.cursor && !mutant!(ResumeOffByOne))
         {
             return Vec::new();

@@ -274,7 +274,11 @@ impl FakeCluster {
     /// Returns the text of each transcript item.
     pub fn texts(&self) -> Vec<String> {
         let shared = self.shared.lock().unwrap();
-        shared.items.iter().map(text_of).collect()
+        shared
+            .items
+            .iter()
+            .map(|item| text_of(&customer_item(item)))
+            .collect()
     }
 
     /// Returns the request IDs of mutating calls, in order.
@@ -342,10 +346,31 @@ pub fn message(
     }
 }
 
+/// Returns the customer's view of an item that was built by [`message`].
+fn customer_item(item: &api::TranscriptItem) -> api::CustomerTranscriptItem {
+    let Some(api::transcript_item::Content::Message(message)) = item.content.clone() else {
+        panic!("the fake stores only messages");
+    };
+    let message = api::CustomerMessage {
+        request_id: message.request_id,
+        author: message.author.map(|author| api::CustomerAuthor {
+            kind: author.kind,
+            display_name: author.display_name,
+        }),
+        text: message.text,
+        sent_ms: message.sent_ms,
+    };
+    api::CustomerTranscriptItem {
+        sequence: item.sequence,
+        content: Some(api::customer_transcript_item::Content::Message(message)),
+        ..Default::default()
+    }
+}
+
 /// Returns the text of an item, or an empty string if it is not a message.
-pub fn text_of(item: &api::TranscriptItem) -> String {
+pub fn text_of(item: &api::CustomerTranscriptItem) -> String {
     match &item.content {
-        Some(api::transcript_item::Content::Message(message)) => message.text.clone(),
+        Some(api::customer_transcript_item::Content::Message(message)) => message.text.clone(),
         _ => String::new(),
     }
 }

@@ -14,7 +14,7 @@ use crate::fake::{FakeCluster, NodeMode, refusal, status, text_of};
 const ALL: &[&str] = &["a:1", "b:1", "c:1"];
 const AGENT: api::author::Kind = api::author::Kind::Agent;
 
-async fn items(conversation: &mut Conversation, count: usize) -> Vec<api::TranscriptItem> {
+async fn items(conversation: &mut Conversation, count: usize) -> Vec<api::CustomerTranscriptItem> {
     let mut items = Vec::new();
     while items.len() < count {
         match conversation.next().await.expect("the stream is still open") {
@@ -26,7 +26,7 @@ async fn items(conversation: &mut Conversation, count: usize) -> Vec<api::Transc
     items
 }
 
-fn sequences(items: &[api::TranscriptItem]) -> Vec<u64> {
+fn sequences(items: &[api::CustomerTranscriptItem]) -> Vec<u64> {
     items.iter().map(|item| item.sequence).collect()
 }
 

@@ -67,7 +67,7 @@ async fn queues(node: &mut Stubs, observed: &mut ObservedReasons) {
     };
     let metadata = observed.expect_refusal(R::QueueClosed, node.customers.open(request).await);
     assert_eq!(
-        (&*metadata["opensWallMs"], &*metadata["text"]),
+        (&*metadata["opensWallMs"], &*metadata["customerText"]),
         ("0", "We open again: -")
     );
 }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use client::Transcript;
 use client::api::transcript_item::Content;
 use client::api::{
-    ConversationState, ConversationSummary, ListConversationsRequest, ListConversationsResponse,
-    TranscriptItem,
+    ConversationState, ConversationSummary, CustomerTranscriptItem, ListConversationsRequest,
+    ListConversationsResponse, TranscriptItem, customer_transcript_item,
 };
 use platform::Env;
 use serde_json::{Map, Value, json};
@@ -150,7 +150,7 @@ pub(super) fn check_attributes(ctx: &ClientCtx, summary: &ConversationSummary) {
 pub async fn read(ctx: &ClientCtx, id: &str) -> bool {
     let called_us = ctx.now_us();
     let reading = ctx.start_call("read", id, Value::Null);
-    match ctx.client.customer().transcript(id).await {
+    match ctx.client.supervisor().transcript(id).await {
         Ok(transcript) => {
             let last = transcript.items.last().map_or(0, |item| item.sequence);
             let found = messages(&transcript.items);
@@ -182,23 +182,31 @@ fn check_no_duplicates(ctx: &ClientCtx, id: &str, items: &[TranscriptItem]) {
 }
 
 /// Checks a stream item that should directly follow `cursor`, and returns the new cursor.
-pub(super) fn item(ctx: &ClientCtx, id: &str, cursor: u64, item: &TranscriptItem) -> u64 {
+pub(super) fn item(ctx: &ClientCtx, id: &str, cursor: u64, item: &CustomerTranscriptItem) -> u64 {
     ctx.check(
         id,
         stream_contiguous::check(&ctx.name, cursor, item.sequence),
     );
-    observed(ctx, id, std::slice::from_ref(item));
+    if let Some(customer_transcript_item::Content::Message(message)) = &item.content
+        && !message.request_id.is_empty()
+    {
+        observed_message(ctx, id, item.sequence, &message.request_id);
+    }
     item.sequence
 }
 
 /// Reports the messages among `items` to the checker.
 pub fn observed(ctx: &ClientCtx, id: &str, items: &[TranscriptItem]) {
     for (sequence, message) in messages(items) {
-        let result = ctx
-            .checker()
-            .guarantees(|guarantees| guarantees.streamed(id, (sequence, &message)));
-        ctx.checker().check(result);
+        observed_message(ctx, id, sequence, &message);
     }
+}
+
+fn observed_message(ctx: &ClientCtx, id: &str, sequence: u64, request_id: &str) {
+    let result = ctx
+        .checker()
+        .guarantees(|guarantees| guarantees.streamed(id, (sequence, request_id)));
+    ctx.checker().check(result);
 }
 
 /// Reads every known conversation through the node at `address`, tries the revoked API keys there,

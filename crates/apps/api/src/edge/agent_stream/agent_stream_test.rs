@@ -44,7 +44,7 @@ fn numbered(response: AgentSessionResponse) -> (u64, AgentResponse) {
 async fn responses_are_numbered_and_refused_text_is_returned_as_draft() {
     let (edge, fake) = edge();
     let (client, sent) = client();
-    let mut responses = start::<AgentStreamKind>(&edge, sent, None).expect("a stream");
+    let mut responses = start::<AgentStreamKind>(&edge, sent, None, None).expect("a stream");
     client.send(hello());
     let text = "x".repeat(limits::TEXT_BYTES_MAX + 1);
     let reply = ReplyRequest {

@@ -8,8 +8,8 @@ use ports::StreamRequest;
 use proto_api::v1::stream_conversation_request::Request as CustomerRequest;
 use proto_api::v1::stream_conversation_response::Response as CustomerResponse;
 use proto_api::v1::{
-    ConversationStreamStart, ConversationStreamWelcome, ErrorReason, SendRequest,
-    StreamConversationRequest, StreamConversationResponse, StreamEnded, TranscriptItem,
+    ConversationStreamStart, ConversationStreamWelcome, CustomerTranscriptItem, ErrorReason,
+    SendRequest, StreamConversationRequest, StreamConversationResponse, StreamEnded,
 };
 use tonic::Code;
 use tonic_types::StatusExt;
@@ -49,9 +49,9 @@ fn leader_message(response: CustomerResponse) -> StreamResponse {
 }
 
 fn item(sequence: u64) -> StreamResponse {
-    leader_message(CustomerResponse::Item(TranscriptItem {
+    leader_message(CustomerResponse::Item(CustomerTranscriptItem {
         sequence,
-        ..TranscriptItem::default()
+        ..CustomerTranscriptItem::default()
     }))
 }
 
@@ -75,7 +75,7 @@ struct Attached {
 async fn attached(cursor: u64) -> Attached {
     let (edge, fake) = edge();
     let (client, sent) = client();
-    let mut responses = start::<CustomerStreamKind>(&edge, sent, None).expect("a stream");
+    let mut responses = start::<CustomerStreamKind>(&edge, sent, None, None).expect("a stream");
     client.send(begin(cursor));
     let opening = async {
         let leader = loop {
@@ -313,7 +313,7 @@ async fn protocol_violation_is_reported_even_if_leader_closes_first() {
 async fn a_first_message_that_is_not_begin_ends_the_stream() {
     let (edge, fake) = edge();
     let (client, sent) = client();
-    let mut responses = start::<CustomerStreamKind>(&edge, sent, None).expect("a stream");
+    let mut responses = start::<CustomerStreamKind>(&edge, sent, None, None).expect("a stream");
     client.send(send("r1", "hi"));
     let status = responses
         .next()
@@ -338,7 +338,7 @@ async fn a_first_message_that_is_not_begin_ends_the_stream() {
 async fn a_stream_without_a_first_message_is_ended() {
     let (edge, _fake) = edge();
     let (_client, sent) = client::<StreamConversationRequest>();
-    let mut responses = start::<CustomerStreamKind>(&edge, sent, None).expect("a stream");
+    let mut responses = start::<CustomerStreamKind>(&edge, sent, None, None).expect("a stream");
     let status = responses
         .next()
         .await
@@ -356,7 +356,7 @@ async fn unknown_conversation_ends_call_with_not_found() {
     );
     *fake.refuse_open.lock().expect("lock is not poisoned") = Some(refusal);
     let (client, sent) = client();
-    let mut responses = start::<CustomerStreamKind>(&edge, sent, None).expect("a stream");
+    let mut responses = start::<CustomerStreamKind>(&edge, sent, None, None).expect("a stream");
     client.send(begin(0));
     let status = responses
         .next()
@@ -466,7 +466,7 @@ async fn drain_ends_streams_with_endpoints_and_reports_server_fault() {
         })
     ));
     let (_client, sent) = client::<StreamConversationRequest>();
-    let refused = start::<CustomerStreamKind>(&stream.edge, sent, None)
+    let refused = start::<CustomerStreamKind>(&stream.edge, sent, None, None)
         .err()
         .expect("no new stream");
     assert_eq!(reason_of(&refused), "NODE_DRAINING");
@@ -601,9 +601,9 @@ async fn draining_leader_reports_node_draining_instead_of_not_leader() {
 async fn stream_limit_refuses_with_retry_hint() {
     let (edge, _fake) = edge();
     let open: Vec<_> = (0..2)
-        .map(|_| start::<CustomerStreamKind>(&edge, client().1, None).expect("has capacity"))
+        .map(|_| start::<CustomerStreamKind>(&edge, client().1, None, None).expect("has capacity"))
         .collect();
-    let refused = start::<CustomerStreamKind>(&edge, client().1, None)
+    let refused = start::<CustomerStreamKind>(&edge, client().1, None, None)
         .err()
         .expect("full");
     assert_eq!(

@@ -12,7 +12,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{Service, status};
+use super::{Service, customer_item, status};
 
 type ResponseSender = mpsc::Sender<Result<api::StreamConversationResponse, Status>>;
 
@@ -93,8 +93,13 @@ impl ConversationService for Service {
         let params = request.into_inner();
         let shared = self.fake.shared.lock().unwrap();
         let after = params.after_sequence as usize;
-        let page: Vec<api::TranscriptItem> =
-            shared.items.iter().skip(after).take(3).cloned().collect();
+        let page: Vec<api::CustomerTranscriptItem> = shared
+            .items
+            .iter()
+            .skip(after)
+            .take(3)
+            .map(customer_item)
+            .collect();
         Ok(Response::new(api::GetTranscriptResponse {
             has_more: after + page.len() < shared.items.len(),
             items: page,
@@ -179,7 +184,7 @@ async fn serve(
     }
 }
 
-fn pending_items(service: &Service, next: &mut u64) -> Vec<api::TranscriptItem> {
+fn pending_items(service: &Service, next: &mut u64) -> Vec<api::CustomerTranscriptItem> {
     let mut shared = service.fake.shared.lock().unwrap();
     let from = *next;
     *next = shared.items.len() as u64 + 1;
@@ -190,7 +195,7 @@ fn pending_items(service: &Service, next: &mut u64) -> Vec<api::TranscriptItem> 
     let items = shared.items.iter();
     items
         .filter(|item| item.sequence >= from && Some(item.sequence) != skipped)
-        .cloned()
+        .map(customer_item)
         .collect()
 }
 

@@ -53,6 +53,7 @@ methods! {
     list_shifts(ListShiftsRequest) -> ListShiftsResponse;
     list_conversations(ListConversationsRequest) -> ListConversationsResponse;
     get_conversation(GetConversationRequest) -> GetConversationResponse;
+    get_transcript(SupervisorServiceGetTranscriptRequest) -> SupervisorServiceGetTranscriptResponse;
     search_archive(SearchArchiveRequest) -> SearchArchiveResponse;
     get_report(GetReportRequest) -> GetReportResponse;
     end_conversation(EndConversationRequest) -> EndConversationResponse;

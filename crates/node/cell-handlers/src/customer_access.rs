@@ -1,0 +1,68 @@
+//! Checks that a caller of `ConversationService` may reach a conversation.
+//!
+//! Invariant: a customer gets the same refusal for another customer's conversation as for one that
+//! does not exist, so this check precedes every check of the conversation's state. A conversation
+//! never changes its customer, so the result cannot become stale.
+
+use std::sync::Arc;
+
+use acd::conversation::Conversation;
+use acd::refusal::Refusal as Domain;
+use proto_api::v1::{ErrorReason, Principal, Refusal};
+use requests::customer_access::CustomerAccess;
+use requests::errors::acd_refusal;
+use requests::validate;
+use types::ids::ConversationId;
+
+use super::LeaderHandler;
+
+impl LeaderHandler {
+    /// Parses a conversation ID and checks that the caller may act for the conversation's customer.
+    /// For the customer of a conversation that is in memory, this is one local lookup.
+    pub(super) async fn authorize_customer(
+        &self,
+        principal: Option<&Principal>,
+        conversation_id: &str,
+    ) -> Result<ConversationId, Refusal> {
+        let access = CustomerAccess::of(principal)?;
+        let id = validate::conversation(conversation_id)?;
+        let is_allowed = matches!(access, CustomerAccess::Any)
+            || self.handle.view().with(|cell, _| {
+                let found = cell.conversation(id);
+                found.is_some_and(|found| allows(access, found))
+            });
+        // A stranger takes the same path as a caller with an unknown ID, so both get the same
+        // refusal from a node that has lost its leadership.
+        if !is_allowed {
+            self.find_for(access, id).await?;
+        }
+        Ok(id)
+    }
+
+    /// Looks up a conversation like [`Self::find`], among those that the caller may reach.
+    pub(super) async fn find_for(
+        &self,
+        access: CustomerAccess<'_>,
+        id: ConversationId,
+    ) -> Result<Arc<Conversation>, Refusal> {
+        let is_hidden = |refusal: &Refusal| {
+            // The customer of a lost conversation is unknown.
+            matches!(access, CustomerAccess::Only(_))
+                && refusal.reason() == ErrorReason::ConversationLost
+        };
+        match self.find(id).await {
+            Ok(found) if allows(access, &found) => Ok(found),
+            Err(refusal) if !is_hidden(&refusal) => Err(refusal),
+            _ => Err(acd_refusal(&Domain::ConversationNotFound {
+                conversation: id,
+            })),
+        }
+    }
+}
+
+fn allows(access: CustomerAccess<'_>, conversation: &Conversation) -> bool {
+    access.allows(
+        conversation.account.as_str(),
+        conversation.customer.as_str(),
+    )
+}

@@ -1,0 +1,180 @@
+//! Decides which customers a caller of `ConversationService` may act for.
+//!
+//! The cell's leader enforces these rules. The edge also applies them to `Open`, because it chooses
+//! the cell by the customer, and the spool applies them before it stores a message.
+
+use proto_api::v1::{OpenRequest, Principal, Refusal, Role};
+
+use crate::errors::{RefusalExt, permission_denied, unauthenticated};
+use crate::normalize;
+
+/// The scope with which an API key may act for any customer.
+const SCOPE: &str = "conversations:write";
+
+/// The customers that a caller may act for.
+#[derive(Debug, Clone, Copy)]
+pub enum CustomerAccess<'a> {
+    /// Every customer. The caller is an admin or an integration.
+    Any,
+    /// Only the customer that this visitor token identifies.
+    Only(&'a Principal),
+}
+
+impl<'a> CustomerAccess<'a> {
+    /// Returns the access of a caller.
+    ///
+    /// # Errors
+    ///
+    /// Returns `UNAUTHENTICATED` if there is no principal, and `PERMISSION_DENIED` if it may act for
+    /// no customer.
+    pub fn of(principal: Option<&'a Principal>) -> Result<Self, Refusal> {
+        let principal = principal.ok_or_else(|| unauthenticated("the call has no credential"))?;
+        match principal.role() {
+            Role::Customer => Ok(Self::Only(principal)),
+            Role::Admin => Ok(Self::Any),
+            Role::Integration if principal.scopes.iter().any(|scope| scope == SCOPE) => {
+                Ok(Self::Any)
+            }
+            _ => Err(permission_denied(
+                "this credential cannot act for a customer",
+            )),
+        }
+    }
+
+    /// Returns true if the caller may act for a customer, given by their normalized ID.
+    pub fn allows(self, account: &str, customer: &str) -> bool {
+        match self {
+            Self::Any => true,
+            Self::Only(own) => {
+                own.account == account
+                    && (own.name == customer || normalize::customer(&own.name) == customer)
+            }
+        }
+    }
+
+    /// Completes a normalized request with the identity in a visitor token: the account, the
+    /// customer and, if they are verified, the display name and the attributes. Applying it to its
+    /// own result changes nothing.
+    ///
+    /// # Errors
+    ///
+    /// Returns `PERMISSION_DENIED` if a customer's request contradicts the token, chooses a queue or
+    /// is marked as synthetic.
+    pub fn bind_open(self, mut request: OpenRequest) -> Result<OpenRequest, Refusal> {
+        let Self::Only(own) = self else {
+            return Ok(request);
+        };
+        let mut token = OpenRequest {
+            account: own.account.clone(),
+            customer: own.name.clone(),
+            ..OpenRequest::default()
+        };
+        if own.verified {
+            token.display_name.clone_from(&own.display_name);
+            token.attributes.clone_from(&own.attributes);
+        }
+        let token = normalize::open(token);
+        let differs = |given: &str, own: &str| !given.is_empty() && given != own;
+        let claims_attributes =
+            !request.attributes.is_empty() && request.attributes != token.attributes;
+        let forbidden = [
+            ("account", differs(&request.account, &token.account)),
+            ("customer", differs(&request.customer, &token.customer)),
+            ("attributes", claims_attributes),
+            ("queue", !request.queue.is_empty()),
+            ("synthetic", request.synthetic),
+        ];
+        if let Some((field, _)) = forbidden.into_iter().find(|(_, is_set)| *is_set) {
+            let message = format!("a visitor token cannot choose `{field}`; omit the field");
+            return Err(permission_denied(message).with("field", field));
+        }
+        if !token.display_name.is_empty() {
+            request.display_name = token.display_name;
+        }
+        Ok(OpenRequest {
+            account: token.account,
+            customer: token.customer,
+            attributes: token.attributes,
+            ..request
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto_api::v1::{CustomerAttribute, ErrorReason};
+
+    use super::*;
+
+    fn gold() -> Vec<CustomerAttribute> {
+        vec![CustomerAttribute {
+            name: "level".into(),
+            value: "gold".into(),
+        }]
+    }
+
+    fn visitor(verified: bool) -> Principal {
+        Principal {
+            role: Role::Customer.into(),
+            account: "web".into(),
+            name: "Ann@Example.com".into(),
+            display_name: "Ann".into(),
+            attributes: gold(),
+            verified,
+            ..Principal::default()
+        }
+    }
+
+    #[test]
+    fn only_a_verified_token_supplies_attributes_and_the_display_name() {
+        let request = OpenRequest {
+            display_name: "The boss".into(),
+            ..OpenRequest::default()
+        };
+        for (verified, name, attributes) in [(true, "Ann", gold()), (false, "The boss", vec![])] {
+            let own = visitor(verified);
+            let access = CustomerAccess::Only(&own);
+            let bound = access.bind_open(request.clone()).unwrap();
+            assert_eq!(bound.account, "web");
+            assert_eq!(bound.customer, "ann@example.com");
+            assert_eq!(bound.display_name, name);
+            assert_eq!(bound.attributes, attributes);
+            assert!(access.allows(&bound.account, &bound.customer));
+            assert!(!access.allows("mail", &bound.customer));
+            assert_eq!(access.bind_open(bound.clone()), Ok(bound));
+        }
+    }
+
+    #[test]
+    fn visitor_cannot_choose_identity_or_routing() {
+        let own = visitor(false);
+        for field in ["account", "customer", "attributes", "queue", "synthetic"] {
+            let mut request = OpenRequest::default();
+            match field {
+                "account" => request.account = "mail".into(),
+                "customer" => request.customer = "bob".into(),
+                "attributes" => request.attributes = gold(),
+                "queue" => request.queue = "vip".into(),
+                _ => request.synthetic = true,
+            }
+            assert!(CustomerAccess::Any.bind_open(request.clone()).is_ok());
+            let refused = CustomerAccess::Only(&own).bind_open(request).unwrap_err();
+            assert_eq!(refused.reason(), ErrorReason::PermissionDenied);
+            assert_eq!(refused.metadata["field"], field);
+        }
+    }
+
+    #[test]
+    fn staff_and_keys_without_the_scope_act_for_no_customer() {
+        for role in [Role::Agent, Role::Supervisor, Role::Integration] {
+            let mut principal = Principal {
+                role: role.into(),
+                ..Principal::default()
+            };
+            assert!(CustomerAccess::of(Some(&principal)).is_err());
+            principal.scopes.push(SCOPE.into());
+            let is_allowed = CustomerAccess::of(Some(&principal)).is_ok();
+            assert_eq!(is_allowed, role == Role::Integration);
+        }
+    }
+}
