@@ -58,7 +58,11 @@ pub(super) async fn restart_nodes<const N: usize>(env: &Env, indexes: [usize; N]
 
 /// Sends a message at an isolated site and asserts that it is spooled (stored locally for later
 /// delivery). Returns the stream and the request ID.
-async fn send_expecting_spool(client: &Client, id: &str, text: &str) -> (Conversation, String) {
+pub(super) async fn send_expecting_spool(
+    client: &Client,
+    id: &str,
+    text: &str,
+) -> (Conversation, String) {
     let mut conversation = client.customer().stream_conversation(id, 0);
     let unsent = conversation.send(text).await.unwrap_err();
     assert_eq!(unsent.error.reason, ErrorReason::Spooled, "{unsent}");

@@ -49,3 +49,4 @@ mod synthetic;
 mod trace_export;
 mod upgrade;
 mod verification;
+mod visitors;

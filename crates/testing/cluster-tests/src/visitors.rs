@@ -1,0 +1,119 @@
+//! Tests in which anonymous visitors try to reach each other's conversations.
+
+use auth::v1::CreateVisitorTokenRequest;
+use client::api::{ErrorReason, GetStatusResponse, OpenRequest, PauseQueueRequest, SiteState};
+use client::{CallError, Client, ConversationEvent};
+use platform::{Env, memory};
+use tokio::time::{sleep, timeout};
+
+use crate::archiving::{SEAL_WAIT, evicted, message, send_and_close};
+use crate::conversations::{
+    WAIT, anonymous_client_of, client_of, formed_with, read_until, slow_heartbeat_options, texts,
+};
+use crate::dev_cluster::status_until;
+use crate::isolated_site::{formed, restart_nodes, send_expecting_spool};
+use crate::sites::site_state;
+
+/// Returns a client for a new anonymous visitor.
+async fn visitor(env: &Env, addresses: &[String]) -> Client {
+    let anonymous = anonymous_client_of(env, addresses);
+    let request = CreateVisitorTokenRequest {
+        account: "web-us".to_owned(),
+        ..CreateVisitorTokenRequest::default()
+    };
+    let token = anonymous.call(request).await.unwrap().token;
+    anonymous.with_token(&token).unwrap()
+}
+
+async fn open(visitor: &Client) -> Result<String, CallError> {
+    let request = OpenRequest {
+        language: "en".to_owned(),
+        text: "hello".to_owned(),
+        ..OpenRequest::default()
+    };
+    Ok(visitor.customer().open(request).await?.conversation_id)
+}
+
+async fn assert_not_found(stranger: &Client, id: &str) {
+    let customer = stranger.customer();
+    let read = customer.transcript(id).await.unwrap_err();
+    let sent = customer
+        .send(message(id, "m1", "forged"))
+        .await
+        .unwrap_err();
+    let event = customer.stream_conversation(id, 0).next().await;
+    let Some(ConversationEvent::Ended(streamed)) = event else {
+        panic!("the stream was not refused: {event:?}");
+    };
+    for error in [read, sent, streamed] {
+        assert_eq!(error.reason, ErrorReason::ConversationNotFound, "{error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn visitor_reaches_only_their_own_conversation_and_learns_no_queue_name() {
+    let env = memory::env(131);
+    let dev = formed_with(&env, slow_heartbeat_options()).await;
+    let addresses = dev.api_addresses();
+    let ann = visitor(&env, &addresses).await;
+    let eve = visitor(&env, &addresses).await;
+    let id = open(&ann).await.unwrap();
+    read_until(&mut ann.customer().stream_conversation(&id, 0), "hello").await;
+    assert_not_found(&eve, &id).await;
+
+    let supervisor = client_of(&env, &addresses).supervisor();
+    let queue = supervisor.transcript(&id).await.unwrap().conversation.queue;
+    let pause = PauseQueueRequest {
+        queue: queue.clone(),
+        supervisor: "mia".to_owned(),
+        reason: "training".to_owned(),
+        ..PauseQueueRequest::default()
+    };
+    supervisor.pause_queue(pause).await.unwrap();
+    let refused = open(&eve).await.unwrap_err();
+    assert_eq!(refused.reason, ErrorReason::QueuePaused);
+    assert!(refused.metadata.contains_key("customerText"));
+    assert!(!format!("{refused:?}").contains(&queue), "{refused:?}");
+
+    send_and_close(&ann, &message(&id, "m1", "bye")).await;
+    sleep(SEAL_WAIT).await;
+    evicted(&dev, &id).await;
+    assert_not_found(&eve, &id).await;
+    assert_eq!(texts(&ann, &id).await, ["hello", "bye"]);
+    dev.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn isolated_site_spools_for_the_customer_but_not_for_a_stranger() {
+    let env = memory::env(132);
+    let dev = formed(&env).await;
+    let [sha, fra, iad] = dev.nodes() else {
+        panic!("expected three nodes");
+    };
+    let addresses = dev.api_addresses();
+    let ann = visitor(&env, &addresses[..1]).await;
+    let eve = visitor(&env, &addresses[..1]).await;
+    let id = open(&ann).await.unwrap();
+    fra.kill().await;
+    iad.kill().await;
+    let is_isolated = |status: &GetStatusResponse| site_state(status, "sha") == SiteState::Isolated;
+    status_until(&env, sha, is_isolated).await;
+
+    // Dropping the stream leaves the delivery to the spool.
+    drop(send_expecting_spool(&ann, &id, "is anyone there?").await);
+    let forged = eve.customer().send(message(&id, "m1", "forged")).await;
+    assert_ne!(forged.unwrap_err().reason, ErrorReason::Spooled);
+    assert_eq!(sha.inspector().spooled_messages(), 1);
+
+    let [fra, iad] = restart_nodes(&env, [1, 2]).await;
+    let delivered = async {
+        while sha.inspector().spooled_messages() > 0 {
+            sleep(WAIT / 100).await;
+        }
+    };
+    timeout(WAIT, delivered).await.expect("the spool empties");
+    assert_eq!(texts(&ann, &id).await, ["hello", "is anyone there?"]);
+    for node in [&fra, &iad, sha] {
+        node.kill().await;
+    }
+}
