@@ -30,7 +30,7 @@ pub async fn explain(failure: CliError) -> CliError {
     let network = &network;
     let probes = addresses.iter().map(|address| async move {
         match identify_port(network, address).await? {
-            PortKind::Api { .. } => None,
+            PortKind::Api => None,
             // The server may be a proxy that forwarded the request before its node failed.
             PortKind::Foreign if reason == "OUTCOME_UNKNOWN" => None,
             kind => Some(format!("{address} is {kind}")),

@@ -30,10 +30,7 @@ pub enum PortKind {
     /// A node's `listen.peer` port.
     Peer,
     /// A node's `listen.api` port.
-    Api {
-        /// The peer address of a node of the same cluster, if the node reported one.
-        peer_address: Option<String>,
-    },
+    Api,
     /// A node's `listen.admin` port.
     Admin,
     /// A server that is not an Antiphon node.
@@ -46,9 +43,6 @@ impl PortKind {
     pub fn join_problem(&self, address: &str) -> Option<String> {
         match self {
             Self::Peer => None,
-            Self::Api {
-                peer_address: Some(peer),
-            } => Some(format!("{address} is {self}; use the peer address {peer}")),
             _ => Some(format!("{address} is {self}")),
         }
     }
@@ -58,7 +52,7 @@ impl fmt::Display for PortKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Peer => "a node's peer port (listen.peer)",
-            Self::Api { .. } => "a node's client port (listen.api)",
+            Self::Api => "a node's client port (listen.api)",
             Self::Admin => "a node's admin port (listen.admin)",
             Self::Foreign => "a server that is not an Antiphon node",
         })
@@ -92,16 +86,9 @@ async fn probe_as_peer(network: &Arc<dyn Network>, address: &str) -> Option<Port
 async fn probe_as_client(network: &Arc<dyn Network>, address: &str) -> Option<PortKind> {
     let channel = link::connect(Arc::clone(network), address.to_owned(), None).await;
     let mut client = ClusterServiceClient::new(channel.ok()?);
-    let peer_address = match client.get_status(GetStatusRequest::default()).await {
-        Ok(status) => {
-            let nodes = status.into_inner().nodes.into_iter();
-            let best = nodes.min_by_key(|node| (node.api_address != address, !node.reachable));
-            best.map(|node| node.peer_address)
-        }
-        Err(refusal) if refusal.get_details_error_info().is_some() => None,
-        Err(_) => return None,
-    };
-    Some(PortKind::Api { peer_address })
+    // A node refuses the call, which has no credential, with one of its own error reasons.
+    let refusal = client.get_status(GetStatusRequest::default()).await.err()?;
+    refusal.get_details_error_info().map(|_| PortKind::Api)
 }
 
 /// Requests `/` over HTTP/1. A peer port closes the connection without sending anything.
