@@ -135,6 +135,8 @@ async fn missing_configuration_file_is_named() -> anyhow::Result<()> {
 async fn wrong_port_is_explained_and_not_saved() -> anyhow::Result<()> {
     let (first, second) = (Machine::new()?, Machine::new()?);
     let _node = first.bootstrap().await?;
+    let token = first.run("token join --site sha --data data").await?.stdout;
+    let token = token.trim();
     let flags = second.flags("sha");
     for (seed, expected) in [
         (&first.api, "client port"),
@@ -145,7 +147,9 @@ async fn wrong_port_is_explained_and_not_saved() -> anyhow::Result<()> {
         let checked = second.run(&preflight).await?;
         ensure!(checked.code == Some(1), "{checked:?}");
         ensure!(checked.stdout.contains(expected), "{checked:?}");
-        let refused = second.run(&format!("join {seed} {flags}")).await?;
+        let refused = second
+            .run(&format!("join {seed} {flags} --token {token}"))
+            .await?;
         refused.ensure_stderr(expected)?;
         refused.ensure_stderr("reason: WRONG_PORT")?;
     }
@@ -153,7 +157,7 @@ async fn wrong_port_is_explained_and_not_saved() -> anyhow::Result<()> {
         let failed = second.run(&format!("queue list --addr {address}")).await?;
         failed.ensure_stderr(expected)?;
     }
-    let unreachable = format!("join {} {flags}", free_port()?);
+    let unreachable = format!("join {} {flags} --token {token}", free_port()?);
     let mut interrupted = second.start_until(&unreachable, "retrying").await?;
     interrupted.kill().await?;
     ensure!(!second.path("antiphon.toml").exists());
@@ -162,9 +166,14 @@ async fn wrong_port_is_explained_and_not_saved() -> anyhow::Result<()> {
     let checked = second.run(&preflight).await?;
     ensure!(checked.code == Some(0), "{checked:?}");
     ensure!(checked.stdout.contains("round-trip time"), "{checked:?}");
-    let join = format!("join {} {flags}", first.peer);
+    let join = format!("join {} {flags} --token {token}", first.peer);
     let _joined = second.start_until(&join, "ready api=").await?;
     ensure!(fs::read_to_string(second.path("antiphon.toml"))?.contains(&first.peer));
+    ensure!(!fs::read_to_string(second.path("antiphon.toml"))?.contains("token"));
+    let shown = second
+        .run(&format!("config show --set cluster.join_token={token}"))
+        .await?;
+    ensure!(shown.stdout.contains("(hidden)") && !shown.stdout.contains(token));
     Ok(())
 }
 

@@ -111,8 +111,10 @@ async fn corrupt_acknowledged_record_stops_node_with_instructions() -> anyhow::R
 async fn rejoin_under_new_name(cluster: &TestCluster, failed: usize) -> anyhow::Result<()> {
     let dir = temp_dir()?;
     let old = &cluster.nodes[failed];
+    let token = cluster.join_token(0, SITES[failed].0).await?;
     let _joined = Command::new(binary())
         .args(["join", &cluster.nodes[0].peer, "--node", "new-n2"])
+        .args(["--token", &token])
         .args([
             "--site",
             SITES[failed].0,

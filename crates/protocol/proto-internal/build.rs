@@ -31,6 +31,13 @@ fn main() -> Result<(), Box<dyn Error>> {
     prost_build::Config::new()
         .boxed(".antiphon.raft.v1.ForwardCall.principal")
         .boxed(".antiphon.raft.v1.ForwardStreamRequest.principal")
+        // These hold secrets. `methods.rs` implements `Debug` for them.
+        .skip_debug([
+            ".antiphon.raft.v1.JoinRequest",
+            ".antiphon.raft.v1.JoinResponse",
+            ".antiphon.raft.v1.StoreKeyRequest",
+            ".antiphon.raft.v1.FetchKeysResponse",
+        ])
         .bytes(["."])
         .extern_path(".antiphon.api.v1", "::proto_api::v1")
         .compile_fds(descriptors)?;

@@ -6,6 +6,7 @@
 
 mod agent;
 mod cluster;
+mod keys;
 mod login;
 mod replay;
 mod routing;
@@ -23,6 +24,7 @@ pub use cluster::{
     LayoutApplyArgs, LayoutArgs, LayoutCommand, NodeCommand, NodeRemoveArgs, NodesArgs, ResumeArgs,
     SiteCommand, SiteReplaceArgs, SitesArgs, SpoolArgs, SpoolCommand, SpoolDropArgs,
 };
+pub use keys::{JoinTokenArgs, KeyArgs, KeyCommand, TokenArgs, TokenCommand};
 pub use login::{ContextArgs, ContextCommand, LoginArgs, LogoutArgs, WhoamiArgs};
 pub use replay::{ReplayArgs, ReplaySpeed};
 pub use routing::{
@@ -73,6 +75,10 @@ pub enum Command {
     /// Writes the configuration file once the node has joined, so later restarts only need
     /// `antiphon serve`.
     Join(JoinArgs),
+    /// Create tokens.
+    Token(TokenArgs),
+    /// Rotate the cluster key.
+    Key(KeyArgs),
     /// Force a new single-node cluster after a majority of sites is permanently lost.
     ///
     /// This is a last resort. Without --accept-data-loss, the command only shows what this node's
@@ -317,6 +323,10 @@ pub struct JoinArgs {
     /// Comma-separated peer addresses of existing cluster members.
     #[arg(required = true, value_delimiter = ',', value_name = "HOST:PORT")]
     pub members: Vec<String>,
+    /// The token from `antiphon token join`. To keep it out of the process list, set
+    /// `ANTIPHON_CLUSTER_JOIN_TOKEN` instead.
+    #[arg(long, value_name = "TOKEN")]
+    pub token: Option<String>,
     #[command(flatten)]
     pub node: NodeConfigArgs,
 }

@@ -12,11 +12,12 @@ use proto_api::rpc::Schema;
 use crate::error::CliError;
 
 /// The public packages, in the order in which they are searched for a message name.
-const SCHEMAS: [&Schema; 4] = [
+const SCHEMAS: [&Schema; 5] = [
     &proto_api::v1::SCHEMA,
     &auth::v1::SCHEMA,
     &audit::v1::SCHEMA,
     &webhooks::v1::SCHEMA,
+    &cluster_keys::v1::SCHEMA,
 ];
 
 static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {

@@ -28,6 +28,10 @@ use crate::local::settings::{ConfigLayers, PendingFile};
 use crate::permissions::restrict_data_dir;
 use crate::table::{new_table, render_table};
 
+/// The next step after a join token is missing or refused.
+const NEW_TOKEN_HINT: &str =
+    "antiphon token join --site SITE on the cluster, then antiphon join with --token TOKEN";
+
 /// Initializes an empty data directory as the first node of a new cluster.
 pub fn init(args: InitArgs) -> Result<Exit, CliError> {
     let file = settings::config_path(&args.node);
@@ -62,10 +66,7 @@ pub fn init(args: InitArgs) -> Result<Exit, CliError> {
         "next, start this node: antiphon serve --config {}",
         file.display()
     );
-    eprintln!(
-        "then, at each other site: antiphon join {} --site SITE",
-        advertised_peer_address(&layered.config)
-    );
+    print_join_steps(&layered.config);
     if let Some(note) = routing_note {
         eprintln!("{note}");
     }
@@ -87,6 +88,15 @@ fn routing_note(routing_config: Option<&str>) -> Option<&'static str> {
     )
 }
 
+/// Prints how to add the other sites to a cluster that has only this node.
+fn print_join_steps(config: &Config) {
+    let (dir, peer) = (&config.node.data_dir, advertised_peer_address(config));
+    eprintln!("then, for each other site: antiphon token join --site SITE --data {dir}");
+    eprintln!(
+        "  and at that site, with an empty data directory: antiphon join {peer} --site SITE --token TOKEN"
+    );
+}
+
 /// Returns the address at which peers reach this node.
 fn advertised_peer_address(config: &Config) -> String {
     match config.listen.advertise_peer.is_empty() {
@@ -104,7 +114,11 @@ pub fn serve(args: ServeArgs) -> Result<Exit, CliError> {
 /// Joins a cluster and then runs the node. Later restarts use `antiphon serve`.
 pub fn join(args: JoinArgs) -> Result<Exit, CliError> {
     let file = settings::config_path(&args.node);
-    let overrides = vec![("cluster.join".to_owned(), args.members.join(","))];
+    let mut overrides = vec![("cluster.join".to_owned(), args.members.join(","))];
+    overrides.extend(
+        args.token
+            .map(|token| (config::JOIN_TOKEN_KEY.to_owned(), token)),
+    );
     let layered = settings::load_new(&args.node, &overrides)?;
     let mut pending = PendingFile::prepare(&file, &layered)?;
     let data = PathBuf::from(&layered.config.node.data_dir);
@@ -217,6 +231,7 @@ fn node_failure(error: NodeError) -> CliError {
             reason: Some(reason),
             exit: Exit::Refused,
         },
+        NodeError::JoinToken(_) => failure.with_exit(Exit::Refused).with_hint(NEW_TOKEN_HINT),
         NodeError::JoinTimedOut { .. } => failure
             .with_exit(Exit::Unreachable)
             .with_hint("antiphon status --addr HOST:PORT, on a node of the cluster"),
@@ -229,7 +244,7 @@ fn node_failure(error: NodeError) -> CliError {
             .with_hint("antiphon serve, or antiphon init --data DIR with an empty directory"),
         NodeError::NoCluster { .. } => failure
             .with_exit(Exit::Refused)
-            .with_hint("antiphon init, or antiphon join HOST:PORT"),
+            .with_hint("antiphon init, or antiphon join HOST:PORT --token TOKEN"),
         NodeError::IdentityMismatch { .. } => failure
             .with_exit(Exit::Refused)
             .with_hint("antiphon config show, to see the source of each value"),
@@ -252,6 +267,7 @@ fn join_refusal_hint(reason: &str) -> &'static str {
         "NODE_NAME_TAKEN" => {
             "the same command with --node NAME; antiphon status --addr HOST:PORT lists the names in use"
         }
+        "UNAUTHENTICATED" => NEW_TOKEN_HINT,
         "PROFILE_MISMATCH" => {
             "the same command with --set cluster.profile=PROFILE, using the cluster's profile"
         }

@@ -20,6 +20,7 @@ mod drill;
 mod error;
 mod intents;
 mod json;
+mod keys;
 mod layout;
 mod local;
 mod log;
@@ -119,6 +120,9 @@ fn run(cli: Cli, terminal: Terminal) -> Result<Exit, CliError> {
         Command::Init(args) => local::init(args),
         Command::Serve(args) => local::serve(args),
         Command::Join(args) => local::join(args),
+        Command::Token(args) => match args.command {
+            args::TokenCommand::Join(args) => keys::join_token(&args),
+        },
         Command::Recover(args) => local::recover(&args),
         Command::Preflight(args) => local::check(args, terminal),
         Command::Verify(args) if args.data.is_some() => verify::run_on_directory(&args, terminal),
@@ -171,11 +175,15 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
         Command::Log(args) => log::run(args).await,
         Command::Report(args) => report::run(args).await,
         Command::SupportBundle(args) => support_bundle::run(args).await,
+        Command::Key(args) => match args.command {
+            args::KeyCommand::Rotate(args) => keys::rotate(&args).await,
+        },
         Command::Version(args) => version(&args),
         Command::Dev(_)
         | Command::Init(_)
         | Command::Serve(_)
         | Command::Join(_)
+        | Command::Token(_)
         | Command::Recover(_)
         | Command::Preflight(_)
         | Command::Config(_)

@@ -63,6 +63,7 @@ use types::ids::{NodeId, SiteId};
 use verify::live::{LocalVerification, VerifyJobs, VerifySources};
 
 use crate::drain;
+use crate::keys::ConnectedKeys;
 use crate::services::Services;
 use crate::start::{BoundListeners, NodeStorage, RunningNode};
 
@@ -377,9 +378,10 @@ fn serve_peers(
     env: &Env,
     (listener, advertised): (Box<dyn Listener>, &AdvertisedAddresses),
     control: &ControlPlane,
-    services: &NodeServices,
+    (services, keys): (&NodeServices, Arc<ConnectedKeys>),
 ) -> Server {
     let forwards = ForwardHandler {
+        keys,
         peer_address: advertised.peer.clone(),
         forwarder: services.forwarder.clone(),
         connected_edges: services.connected_edges.clone(),
@@ -399,7 +401,9 @@ fn serve_peers(
             executor: env.edge.clone(),
         },
     };
-    let limits = ListenerLimits::peers().within_open_file_limit(Port::Peer, env.usage.clone());
+    let limits = ListenerLimits::peers()
+        .within_open_file_limit(Port::Peer, env.usage.clone())
+        .with_peer_security(env.network.peer_security());
     Server::start(listener, callers, limits, &env.random)
 }
 
@@ -410,7 +414,7 @@ fn service_context(
     (_control, _inner): (&ControlPlane, &NodeServices),
     stop: &CancellationToken,
 ) -> ServiceContext {
-    let (keyring, config) = (storage.keyring.clone(), deps.live.subscribe());
+    let (keyring, config) = (storage.keys.keyring().clone(), deps.live.subscribe());
     let store = Store::new(record_store::placeholder(), keyring.clone(), config.clone());
     ServiceContext {
         env: env.clone(),
@@ -423,6 +427,24 @@ fn service_context(
         config,
         stop: stop.clone(),
     }
+}
+
+/// Connects the node's keys to the cluster, and starts their background tasks.
+fn connect_keys(
+    storage: &NodeStorage,
+    (control, inner): (&ControlPlane, &NodeServices),
+    context: &ServiceContext,
+) -> Arc<ConnectedKeys> {
+    storage
+        .keys
+        .spawn_tasks(control.state.clone(), context.stop.clone());
+    Arc::new(ConnectedKeys {
+        keys: storage.keys.clone(),
+        context: context.clone(),
+        forwarder: inner.forwarder.clone(),
+        control: control.state.clone(),
+        node_id: storage.identity.node_id,
+    })
 }
 
 /// The client-facing API server and the components that it shares with the rest of the node.
@@ -550,9 +572,10 @@ pub(crate) async fn build_node(
     let node_info = (&deps, listeners.addresses);
     let inner = services(env, &storage, &control, stop.token(), node_info)?;
     let peer_port = (listeners.peer, &listeners.advertised);
-    let peer = serve_peers(env, peer_port, &control, &inner);
     let context = service_context(env, (&storage, &deps), (&control, &inner), stop.token());
-    let features = crate::services::start(&context, deps.dev_credentials).await?;
+    let keys = connect_keys(&storage, (&control, &inner), &context);
+    let peer = serve_peers(env, peer_port, &control, (&inner, keys.clone()));
+    let features = crate::services::start(&context, keys.clone(), deps.dev_credentials).await?;
     let client_services = serve_clients(
         (config, env),
         listeners.api,
@@ -590,6 +613,7 @@ pub(crate) async fn build_node(
         identity: storage.identity,
         node_admin: inner.node_admin,
         spool: inner.spool,
+        keys,
         live: deps.live,
     });
     let reconciler = Reconciler {

@@ -208,6 +208,7 @@ pub async fn dev_with(
     for (config, env) in configs.drain(..).zip(envs).skip(1) {
         let mut config = config;
         config.cluster.join = vec![seed.clone()];
+        config.cluster.join_token = first.join_token(&config.site.name);
         joining.push(start(config, env));
     }
     match try_join_all(joining).await {

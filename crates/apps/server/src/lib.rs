@@ -16,6 +16,7 @@ mod builder;
 pub mod dev;
 mod drain;
 mod introspect;
+mod keys;
 mod services;
 mod start;
 
@@ -24,6 +25,7 @@ pub use bootstrap::probe::{PortKind, identify_port};
 pub use bootstrap::recover::{
     RecoverError, Recovered, RecoveryPlan, SurvivingReplica, plan_recovery, recover,
 };
+pub use bootstrap::token::JoinTokens;
 pub use bootstrap::{InitOptions, NodeError, check_recorded_conflict, init};
 pub use control_state::CONTROL_NAME;
 pub use introspect::{NodeInspector, ReplicaObservation};

@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
+use cluster_keys::KeyHost;
 use ports::{AuditLog, Authenticator};
 use requests::methods::MethodTable;
 use service_kit::{Registry, Runner, ServiceContext};
@@ -18,7 +19,11 @@ pub(crate) struct Services {
 }
 
 /// Starts every service, with its workers and timers.
-pub(crate) async fn start(context: &ServiceContext, dev_credentials: bool) -> io::Result<Services> {
+pub(crate) async fn start(
+    context: &ServiceContext,
+    keys: Arc<dyn KeyHost>,
+    dev_credentials: bool,
+) -> io::Result<Services> {
     let mut registry = Registry::default();
     let audit = audit::register(context, &mut registry).await?;
     let deps = auth::AuthDeps {
@@ -26,6 +31,7 @@ pub(crate) async fn start(context: &ServiceContext, dev_credentials: bool) -> io
         dev_credentials,
     };
     let authenticator = auth::register(context, &mut registry, deps).await?;
+    cluster_keys::register(context, &mut registry, keys);
     webhooks::register(context, &mut registry).await?;
     Ok(Services {
         methods: registry.methods,

@@ -11,9 +11,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::StreamRegistry;
-use bootstrap::{NodeError, check_identity, join, replace, wal_options};
+use bootstrap::{NodeError, NodeKeys, check_identity, join, replace, wal_options};
 use cells::CellHost;
 use cells::intake_hook::IntakeHookClient;
+use cluster_keys::KeyHost;
 use config::{Config, ConfigError, LayeredConfig, LiveConfig, RaftConfig, ReloadResult};
 use control_plane::watcher::AdvertisedAddresses;
 use control_state::{ControlMachine, ControlStateWatch};
@@ -67,6 +68,7 @@ pub(crate) struct RunningNode {
     pub(crate) telemetry: Telemetry,
     pub(crate) node_admin: LocalNodeAdmin,
     pub(crate) spool: Spool,
+    pub(crate) keys: Arc<dyn KeyHost>,
     pub(crate) live: LiveConfig,
     /// Holds the data directory lock until shutdown completes.
     pub(crate) data: parking_lot::Mutex<Option<DataDir>>,
@@ -90,6 +92,13 @@ impl Node {
     #[must_use]
     pub fn ready(&self) -> watch::Receiver<bool> {
         self.running.readiness_state.is_ready.subscribe()
+    }
+
+    /// Creates a token with which one node can join at `site`, for harnesses that run several nodes
+    /// in one process. It does not expire.
+    #[must_use]
+    pub fn join_token(&self, site: &str) -> String {
+        self.running.keys.join_token(site, u64::MAX)
     }
 
     /// Returns a watch on the local control state.
@@ -195,7 +204,7 @@ pub(crate) struct NodeStorage {
     pub(crate) dir: PathBuf,
     pub(crate) data: DataDir,
     pub(crate) identity: NodeIdentity,
-    pub(crate) keyring: keyring::Keyring,
+    pub(crate) keys: Arc<NodeKeys>,
     pub(crate) seeds: Vec<NodeView>,
     pub(crate) wal: Wal,
     pub(crate) snapshots: SnapshotStore,
@@ -278,14 +287,20 @@ async fn start(
     (config, env): (&Config, &Env),
     archive: ArchiveOptions,
     telemetry: Telemetry,
-    deps: NodeDeps,
+    mut deps: NodeDeps,
     stop: DropGuard,
 ) -> Result<Node, NodeError> {
     check_open_file_limit(config, env)?;
     let listeners = bind(config, env).await?;
     let storage = open(config, env, &listeners.advertised, archive).await?;
     let dir = storage.dir.clone();
-    let cluster_key = storage.keyring.clone();
+    let env = &Env {
+        network: storage.keys.secure(&env.network),
+        ..env.clone()
+    };
+    deps.isolation
+        .wrap_bypass(|network| storage.keys.secure(network));
+    let cluster_key = storage.keys.keyring().clone();
     let running = build_node((config, env), (listeners, storage), telemetry, deps, stop).await?;
     spawn_config_watcher(env, &running);
     replace::spawn_tasks(
@@ -422,7 +437,7 @@ async fn open(
     let archive = archive::open(env, &dir, archive_options).await?;
     let spool_store = Arc::new(SpoolStore::open(env, &dir).await?);
     Ok(NodeStorage {
-        keyring: bootstrap::cluster_key::load(env, &dir).await?,
+        keys: Arc::new(NodeKeys::load(config, env, &identity).await?),
         dir,
         data,
         identity,

@@ -142,8 +142,8 @@ impl LayeredConfig {
             let (old, new) = (key.value_in(&old)?, key.value_in(&new)?);
             (old != new).then(|| KeyChange {
                 key: key.path(),
-                old: old.to_string(),
-                new: new.to_string(),
+                old: display(key, old),
+                new: display(key, new),
             })
         };
         keys::all().filter_map(change).collect()
@@ -179,7 +179,7 @@ impl LayeredConfig {
     pub fn values(&self) -> Vec<(String, String, ConfigOrigin)> {
         let table = to_table(&self.config);
         let row = |key: &Key| {
-            let value = key.value_in(&table)?.to_string();
+            let value = display(key, key.value_in(&table)?);
             Some((key.path(), value, self.origin(&key.path())?.clone()))
         };
         keys::all().filter_map(row).collect()
@@ -195,6 +195,14 @@ pub struct KeyChange {
     pub old: String,
     /// The new value.
     pub new: String,
+}
+
+/// Formats a value as TOML, unless it is a secret.
+fn display(key: &Key, value: &Value) -> String {
+    match key.path() == crate::JOIN_TOKEN_KEY && value.as_str() != Some("") {
+        true => "\"(hidden)\"".to_owned(),
+        false => value.to_string(),
+    }
 }
 
 pub(crate) fn to_table(config: &Config) -> Table {

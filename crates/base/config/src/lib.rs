@@ -49,6 +49,8 @@ pub use sections::*;
 pub const API_PORT: u16 = 7400;
 /// The default port of the peer listener.
 pub const PEER_PORT: u16 = 7401;
+/// The key that holds the join token, whose value is secret.
+pub const JOIN_TOKEN_KEY: &str = "cluster.join_token";
 
 /// The default port of the admin listener.
 pub const ADMIN_PORT: u16 = 7402;

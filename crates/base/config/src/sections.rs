@@ -16,6 +16,9 @@ crate::keys::declare! {
         /// example `["sha-1.example:7401"]`. A member also uses them to find peers whose addresses
         /// have changed.
         join: Vec<String> = Vec::new();
+        /// The token from `antiphon token join`, which a node needs only while its data directory is
+        /// empty. Its value is never displayed.
+        join_token: String = String::new();
         /// The expected timing profile (set of Raft timeouts). If empty, the cluster's profile is
         /// used.
         profile: String = String::new(), one_of(crate::check::TIMING_PROFILES);

@@ -6,9 +6,12 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream};
+
+use crate::peer::PeerSecurity;
 
 /// A bidirectional connection.
 pub trait Conn: AsyncRead + AsyncWrite + Unpin + Send + 'static {
@@ -45,6 +48,16 @@ pub trait Network: Send + Sync + 'static {
     /// host names returns `addr` itself. The caller must apply its own timeout.
     async fn resolve(&self, addr: &str) -> io::Result<Vec<String>> {
         Ok(vec![addr.to_owned()])
+    }
+
+    /// Returns true if connections never leave the process. Only then do nodes run without TLS.
+    fn is_in_process(&self) -> bool {
+        false
+    }
+
+    /// Returns what secures this network's connections between nodes, if anything.
+    fn peer_security(&self) -> Option<Arc<dyn PeerSecurity>> {
+        None
     }
 }
 

@@ -195,6 +195,15 @@ pub struct NodeAddresses {
     pub api: String,
 }
 
+/// What identifies a node to its peers, and what let it join.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct NodeCredential {
+    /// The node's public Ed25519 key. Peers accept the node's ID only from the holder of this key.
+    pub public_key: [u8; 32],
+    /// The ID of the join token that the node used, or 0 if it needed none.
+    pub token_id: u64,
+}
+
 /// Bootstraps a cluster with its first node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BootstrapCluster {
@@ -216,6 +225,8 @@ pub struct BootstrapCluster {
     pub software_version: String,
     /// The newest state machine version that the node supports.
     pub machine_version: MachineVersion,
+    /// The node's public key and join token.
+    pub credential: NodeCredential,
 }
 
 /// A node's request to join the cluster and receive an ID.
@@ -236,6 +247,8 @@ pub struct Join {
     pub software_version: String,
     /// The newest state machine version that the node supports.
     pub machine_version: MachineVersion,
+    /// The node's public key and join token.
+    pub credential: NodeCredential,
 }
 
 /// The addresses and software version that a node announces at startup.

@@ -140,6 +140,7 @@ fn decide_bootstrap(topology: &ControlState, bootstrap: &BootstrapCluster) -> Co
         machine_version: bootstrap.machine_version,
         request_id: None,
         fingerprint: 0,
+        credential: bootstrap.credential,
         joined_wall_ms: topology.wall_ms,
         decommissioning: None,
         drained: None,
@@ -169,6 +170,11 @@ fn decide_join(topology: &ControlState, cluster: &ClusterRecord, join: &Join) ->
     if let Some((id, node)) = earlier {
         return retried_join(*id, node, (join, fingerprint));
     }
+    let token_id = join.credential.token_id;
+    let has_used_token = |node: &NodeRecord| node.credential.token_id == token_id;
+    if token_id != 0 && topology.nodes.values().any(has_used_token) {
+        return Err(ControlRefusal::JoinTokenUsed);
+    }
     check_profile(cluster, join.profile)?;
     check_node(&join.site, &join.addresses, &join.software_version)?;
     if let Some((node, _)) = member_by_name(topology, &join.node) {
@@ -191,6 +197,7 @@ fn decide_join(topology: &ControlState, cluster: &ClusterRecord, join: &Join) ->
         machine_version: join.machine_version,
         request_id: Some(join.request_id.clone()),
         fingerprint,
+        credential: join.credential,
         joined_wall_ms: topology.wall_ms,
         decommissioning: None,
         drained: None,
@@ -213,7 +220,7 @@ fn retried_join(
     node: &NodeRecord,
     (join, fingerprint): (&Join, u64),
 ) -> ControlDecision {
-    if node.fingerprint != fingerprint {
+    if node.fingerprint != fingerprint || node.credential.public_key != join.credential.public_key {
         return Err(ControlRefusal::RequestIdReused {
             request_id: join.request_id.clone(),
         });

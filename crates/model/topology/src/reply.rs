@@ -445,6 +445,9 @@ pub enum ControlRefusal {
         /// The log index of the command.
         index: LogIndex,
     },
+    /// Another node has joined with the same token.
+    #[error("the join token was already used")]
+    JoinTokenUsed,
 }
 
 /// Maximum length of an address, in bytes. A host name has at most 253 bytes, and a colon and port

@@ -11,7 +11,7 @@ use super::abandon::AbandonedCell;
 use super::buckets::BucketMap;
 use super::command::{
     AnnounceNode, ClusterId, ControlEntry, DrainTarget, FIRST_CELL, FIRST_NODE, ForceNewCluster,
-    NodeAddresses, SiteDescriptor, TimingProfile,
+    NodeAddresses, NodeCredential, SiteDescriptor, TimingProfile,
 };
 use super::home::AgentPlacement;
 use super::idempotency::ControlRequestTable;
@@ -105,6 +105,8 @@ pub struct NodeRecord {
     /// A hash of the join request. It excludes the addresses and the software version, which can
     /// change on restart.
     pub fingerprint: u64,
+    /// The node's public key and join token.
+    pub credential: NodeCredential,
     /// When the node joined, in Unix milliseconds, for display.
     pub joined_wall_ms: u64,
     /// The details of the decommissioning, once it has started.
@@ -230,6 +232,12 @@ impl ControlState {
             .iter()
             .filter(|(_, node)| node.removed_wall_ms.is_none())
             .map(|(id, node)| (*id, node))
+    }
+
+    /// Returns true if a member at `site` has this public key.
+    pub fn has_member_key(&self, site: &str, public_key: &[u8]) -> bool {
+        self.member_nodes()
+            .any(|(_, node)| node.site.as_str() == site && node.credential.public_key == public_key)
     }
 
     /// Returns the sites that have at least one member node, in ID order.

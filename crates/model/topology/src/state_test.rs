@@ -133,6 +133,7 @@ impl ControlFixture {
 
 fn bootstrap(cluster: &str) -> ControlCommand {
     ControlCommand::Bootstrap(BootstrapCluster {
+        credential: crate::command::NodeCredential::default(),
         cluster: ClusterId::new(cluster).expect("well formed"),
         cluster_name: "demo".to_owned(),
         profile: TimingProfile::Lan,
@@ -151,6 +152,7 @@ fn join(id: &str, name: &str, at: &str) -> ControlCommand {
 
 fn join_of(id: &str, name: &str, at: &str) -> Join {
     Join {
+        credential: crate::command::NodeCredential::default(),
         request_id: request(id),
         node: NodeName::new(name).expect("well formed"),
         site: site_descriptor(at),

@@ -45,7 +45,7 @@ pub enum NodeError {
     /// The data directory is not initialized, and no seed nodes are configured.
     #[error(
         "data directory {dir} does not belong to a cluster yet; create a cluster with `antiphon \
-         init`, or join one by setting cluster.join = [\"host:7401\"]"
+         init`, or join one by setting cluster.join = [\"host:7401\"] and cluster.join_token"
     )]
     NoCluster {
         /// The path of the data directory.
@@ -100,6 +100,9 @@ pub enum NodeError {
         /// The human-readable explanation.
         message: String,
     },
+    /// The join token is missing or malformed.
+    #[error(transparent)]
+    JoinToken(#[from] crate::token::TokenError),
     /// None of the seed addresses is the peer port of another node.
     #[error("cannot join the cluster: {}", .0.join("; "))]
     WrongSeeds(Vec<String>),

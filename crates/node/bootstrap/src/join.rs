@@ -15,17 +15,22 @@ use control_plane::BootstrapSpec;
 use control_plane::watcher::AdvertisedAddresses;
 use forward::link;
 use grpc::raft::v1::forward_service_client::ForwardServiceClient;
-use platform::{Env, Network};
+use keyring::Keyring;
+use platform::{Env, Network, PeerSecurity};
 use proto_api::v1::NodeView;
 use proto_internal::raft::v1::{JoinRequest, JoinResponse};
+use requests::errors;
 use storage::{NodeIdentity, files};
+use tls::{Authority, GuestTls, NodeKey, Pins};
 use tokio::time::{Instant, timeout};
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
 use types::version::NEWEST_VERSION;
 
-use crate::NodeError;
+use crate::certificates::{self, Credentials};
 use crate::probe::identify_port;
+use crate::token::JoinToken;
+use crate::{NodeError, cluster_key};
 
 /// The file that stores the join request ID, so that a retry after a crash gets the same node ID.
 const REQUEST_FILE: &str = "join-request";
@@ -42,35 +47,46 @@ const REQUEST_ID_REUSED: &str = "REQUEST_ID_REUSED";
 /// Delay between rounds of attempts over all seeds.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
-/// Joins the cluster. Returns the identity to store and the initial list of members.
+/// Joins the cluster with `cluster.join_token`, and stores the cluster's keys. Returns the identity
+/// to store and the initial list of members.
 pub async fn join(
     config: &Config,
     env: &Env,
     dir: &Path,
     advertised: &AdvertisedAddresses,
 ) -> Result<(NodeIdentity, Vec<NodeView>), NodeError> {
-    join_cluster(config, env, dir, advertised, "").await
+    join_cluster(config, env, dir, advertised, None).await
 }
 
-/// Joins like [`join`], but skips seeds that do not belong to `cluster_id`, unless it is empty.
+/// Joins like [`join`], with the request ID stored in `dir`. If the node replaces its `former`
+/// identity, its key takes the place of a token, and seeds of other clusters are skipped.
 pub(crate) async fn join_cluster(
     config: &Config,
     env: &Env,
     dir: &Path,
     advertised: &AdvertisedAddresses,
-    cluster_id: &str,
+    former: Option<&NodeIdentity>,
 ) -> Result<(NodeIdentity, Vec<NodeView>), NodeError> {
     // Remove any bootstrap file left by an `init` that was interrupted before it claimed the
     // directory.
     BootstrapSpec::remove(env, dir).await?;
+    let data_dir = Path::new(&config.node.data_dir);
+    let key = certificates::ensure_node_key(env, data_dir).await?;
+    let env = &with_tls(config, env, &key, former).await?;
+    let token = former.map_or(config.cluster.join_token.as_str(), |_| "");
     let mut request = JoinRequest {
+        public_key: key.public().to_vec().into(),
+        token: token.to_owned(),
+        token_id: 0,
         request_id: request_id(env, dir).await?,
         node: config.node_name(),
         site: config.site.name.clone(),
         region: config.site.region.clone(),
         api_address: advertised.api.clone(),
         peer_address: advertised.peer.clone(),
-        cluster_id: cluster_id.to_owned(),
+        cluster_id: former
+            .map(|former| former.cluster_id.clone())
+            .unwrap_or_default(),
         profile: config.cluster.profile.clone(),
         version: control_state::VERSION.to_owned(),
         machine_version: NEWEST_VERSION.0,
@@ -91,14 +107,8 @@ pub(crate) async fn join_cluster(
         }
         joined => joined?,
     };
-    let is_remote = |node: &NodeView| !is_loopback_address(&node.peer_address);
-    if is_loopback_address(&advertised.peer) && joined.nodes.iter().any(is_remote) {
-        tracing::warn!(
-            address = advertised.peer,
-            "nodes on other machines cannot reach this node's loopback address; set listen.peer \
-             and restart the node"
-        );
-    }
+    save_keys(env, data_dir, &joined).await?;
+    warn_if_unreachable(advertised, &joined.nodes);
     let identity = NodeIdentity {
         cluster_id: joined.cluster_id,
         node_id: joined.node_id,
@@ -108,6 +118,66 @@ pub(crate) async fn join_cluster(
         profile: joined.profile,
     };
     Ok((identity, joined.nodes))
+}
+
+/// Returns `env` with the TLS of a joining node. It trusts the members that its `former` identity
+/// knew, or else the CA that the join token names.
+async fn with_tls(
+    config: &Config,
+    env: &Env,
+    key: &NodeKey,
+    former: Option<&NodeIdentity>,
+) -> Result<Env, NodeError> {
+    let security: Arc<dyn PeerSecurity> = match former {
+        Some(former) => {
+            let dir = Path::new(&config.node.data_dir);
+            Credentials::load(env, dir, former)
+                .await?
+                .tls(config, env)?
+        }
+        None => {
+            let authority = JoinToken::parse(&config.cluster.join_token)?.authority;
+            Arc::new(GuestTls::joining(key, authority, env.clock.now_ms())?)
+        }
+    };
+    Ok(Env {
+        network: tls::secure(&env.network, security),
+        ..env.clone()
+    })
+}
+
+fn warn_if_unreachable(advertised: &AdvertisedAddresses, members: &[NodeView]) {
+    let is_remote = |node: &NodeView| !is_loopback_address(&node.peer_address);
+    if is_loopback_address(&advertised.peer) && members.iter().any(is_remote) {
+        tracing::warn!(
+            address = advertised.peer,
+            "nodes on other machines cannot reach this node's loopback address; set listen.peer \
+             and restart the node"
+        );
+    }
+}
+
+/// Stores the keys that the cluster sent in the data directory `dir`.
+async fn save_keys(env: &Env, dir: &Path, joined: &JoinResponse) -> io::Result<()> {
+    let keyring = Keyring::decode(&joined.keyring).map_err(io::Error::other)?;
+    let authority = Authority::from_parts(joined.ca_certificate.clone(), joined.ca_key.to_vec())?;
+    let mut pins = Pins {
+        next_id: joined.next_node_id,
+        ..Pins::default()
+    };
+    for member in &joined.member_keys {
+        let key = member.public_key[..].try_into().map_err(io::Error::other)?;
+        pins.members.insert(member.node_id, key);
+    }
+    cluster_key::save(env, dir, &keyring).await?;
+    certificates::save_authority(env, dir, &keyring, &authority).await?;
+    certificates::save_pins(env, dir, &pins).await?;
+    certificates::save_admission(env, dir, joined.node_id, &joined.admission).await
+}
+
+/// Returns a network for requests that any node answers, and that contain no secret.
+pub(crate) fn anonymous(network: &Arc<dyn Network>) -> io::Result<Arc<dyn Network>> {
+    Ok(tls::secure(network, Arc::new(GuestTls::anonymous()?)))
 }
 
 /// Checks that the configured seeds can belong to the same cluster as the data directory. A seed
@@ -121,12 +191,13 @@ pub async fn check_same_cluster(
     env: &Env,
     identity: &NodeIdentity,
 ) -> Result<(), NodeError> {
+    let network = anonymous(&env.network)?;
     let attempts = config.cluster.join.iter().map(|seed| {
         let request = JoinRequest {
             cluster_id: identity.cluster_id.clone(),
             ..JoinRequest::default()
         };
-        timeout(SEED_CHECK_TIMEOUT, send_join(&env.network, seed, request))
+        timeout(SEED_CHECK_TIMEOUT, send_join(&network, seed, request))
     });
     let mut mismatch = Ok(());
     for answer in futures::future::join_all(attempts).await {
@@ -188,6 +259,12 @@ async fn join_with_retries(
             let attempt = send_join(&env.network, seed, request.clone());
             let failure = match timeout(ATTEMPT_TIMEOUT, attempt).await {
                 Ok(Ok(joined)) => return Ok(joined),
+                Ok(Err(status))
+                    if status.message() == tls::OTHER_CLUSTER && !request.token.is_empty() =>
+                {
+                    let message = format!("the join token is not from the cluster of {seed}");
+                    return Err(refused(&errors::status(errors::unauthenticated(message))));
+                }
                 Ok(Err(status)) => match diagnose(env, seed, &status).await {
                     Some(problem) => {
                         tracing::warn!(reason = problem, "ignoring an address in cluster.join");
@@ -249,6 +326,7 @@ fn is_permanent(status: &Status) -> bool {
                 | Code::AlreadyExists
                 | Code::InvalidArgument
                 | Code::PermissionDenied
+                | Code::Unauthenticated
         )
 }
 

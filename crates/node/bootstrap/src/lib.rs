@@ -4,25 +4,31 @@
 //! rejoins under a new ID after the node's data was corrupted. [`recover`] works offline, and
 //! rebuilds a cluster that has permanently lost its quorum. [`NodeError`] describes why a node
 //! cannot start.
+//! [`certificates`], [`token`] and [`NodeKeys`] manage the keys that make a node a member.
 //!
 //! A cluster is bootstrapped exactly once. The bootstrap node applies the initial routing
 //! configuration even if it restarts partway through; `control_plane::reconcile` proposes the
 //! commands.
 
+pub mod certificates;
 pub mod cluster_key;
 mod error;
 pub mod join;
+mod node_keys;
 pub mod probe;
 pub mod recover;
 pub mod replace;
+pub mod token;
 
 pub use error::NodeError;
+pub use node_keys::NodeKeys;
 
 use std::io::ErrorKind;
 use std::path::Path;
 
 use config::{Config, ConfigProblem};
 use control_plane::BootstrapSpec;
+use keyring::Keyring;
 use platform::Env;
 use storage::{DataDir, JournalOptions, NodeIdentity, WalOptions};
 use topology::command::{FIRST_NODE, TimingProfile};
@@ -74,7 +80,9 @@ pub async fn init(
         let (node, cluster) = (identity.node_name.clone(), identity.cluster_id.clone());
         return Err(NodeError::AlreadyInitialized { dir, node, cluster });
     }
+    let key = certificates::ensure_node_key(env, data.path()).await?;
     let spec = BootstrapSpec {
+        public_key: key.public(),
         cluster_name: config.cluster.name.clone(),
         routing_config,
         one_cell: options.one_cell,
@@ -97,6 +105,13 @@ pub async fn init(
             .unwrap_or(TimingProfile::Lan)
             .to_string(),
     };
+    let keyring = Keyring::generate(&env.random);
+    cluster_key::save(env, data.path(), &keyring).await?;
+    let (cluster, ids) = (
+        (&*identity.cluster_id, &keyring),
+        (FIRST_NODE.0, FIRST_NODE.0 + 1),
+    );
+    certificates::found_cluster(env, data.path(), cluster, ids).await?;
     data.claim(identity.clone()).await?;
     Ok(identity)
 }

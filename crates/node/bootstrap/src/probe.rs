@@ -17,7 +17,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 use tonic_types::StatusExt as _;
 
-use crate::join::{WRONG_CLUSTER, reason, send_join};
+use crate::join::{WRONG_CLUSTER, anonymous, reason, send_join};
 
 /// Timeout for each probe. It allows for a few round trips between continents.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -79,7 +79,8 @@ async fn probe_as_peer(network: &Arc<dyn Network>, address: &str) -> Option<Port
         cluster_id: "probe".to_owned(),
         ..JoinRequest::default()
     };
-    let refusal = send_join(network, address, request).await.err()?;
+    let network = anonymous(network).ok()?;
+    let refusal = send_join(&network, address, request).await.err()?;
     (reason(&refusal) == WRONG_CLUSTER).then_some(PortKind::Peer)
 }
 

@@ -2,8 +2,8 @@
 //! lost.
 //!
 //! Nothing is modified until the whole data directory has been verified, and an interrupted
-//! recovery can be run again from the start. The cluster gets a new ID, so nodes of the old cluster
-//! are refused if they return. Cells without a replica on this node are abandoned and listed by
+//! recovery can be run again from the start. The cluster gets a new ID and CA, so nodes of the old
+//! cluster are refused if they return. Cells without a replica on this node are abandoned and listed by
 //! name. The operator must confirm that the other nodes are really gone.
 
 use std::collections::BTreeSet;
@@ -21,7 +21,7 @@ use topology::{ControlCommand, ControlEntry, ControlState};
 use types::ids::{CellId, NodeId};
 use verify::{DirectoryReport, VerifyError, VerifyReport, verify_directory};
 
-use crate::wal_options;
+use crate::{certificates, cluster_key, wal_options};
 
 /// A summary of one replica on the surviving node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -143,9 +143,14 @@ async fn rewrite_groups(
 ) -> Result<String, RecoverError> {
     verified.check_log(wal)?;
     let local_member = member(verified.state, verified.node).ok_or(RecoverError::NoCluster)?;
+    let dir = data.path().to_owned();
+    let keyring = cluster_key::load(env, &dir).await?;
     // Change the cluster ID first, so that the old peers are refused. If recovery is interrupted
     // after this, the node has no quorum and can do no harm.
     let identity = data.replace_cluster_id(&env.random.uuid()).await?;
+    // The old nodes hold the old CA's key.
+    let ids = (verified.node.0, verified.state.next_node.0);
+    certificates::found_cluster(env, &dir, (&identity.cluster_id, &keyring), ids).await?;
     let force = ForceNewCluster {
         cluster: ClusterId::new(&identity.cluster_id).map_err(std::io::Error::other)?,
         node: verified.node,

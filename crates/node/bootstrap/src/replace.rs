@@ -129,7 +129,7 @@ pub async fn rejoin_with_new_id(
     group_markers::write_marker(env, &aside, GroupId(CONTROL_GROUP)).await?;
     stored.claim(former.clone()).await?;
     // A saved peer address may have been reassigned to a node of another cluster.
-    let joining = join::join_cluster(&join_attempt, env, &aside, advertised, &former.cluster_id);
+    let joining = join::join_cluster(&join_attempt, env, &aside, advertised, Some(&former));
     let (identity, members) = joining.await?;
     let former = FormerIdentity {
         id: former.node_id,

@@ -446,6 +446,7 @@ mod tests {
     fn registry_reports_versions_and_buckets_from_the_control_state() {
         let mut state = two_cells(&account());
         let node = NodeRecord {
+            credential: topology::command::NodeCredential::default(),
             name: "sha-n1".parse().unwrap(),
             site: SiteId::new("sha").unwrap(),
             addresses: topology::command::NodeAddresses {

@@ -22,6 +22,8 @@ pub struct BootstrapSpec {
     /// True if all sites share one cell.
     #[serde(default)]
     pub one_cell: bool,
+    /// The public key of the first node.
+    pub public_key: [u8; 32],
 }
 
 impl BootstrapSpec {

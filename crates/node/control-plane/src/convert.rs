@@ -7,7 +7,9 @@ use ports::ProposeError;
 use proto_api::v1::{DrainedView, ErrorReason as R, NodeView, Refusal};
 use proto_internal::raft::v1::{AnnounceRequest, JoinRequest};
 use requests::errors::{self, RefusalExt as _, field_invalid, refusal};
-use topology::command::{AnnounceNode, Join, NodeAddresses, SiteDescriptor, TimingProfile};
+use topology::command::{
+    AnnounceNode, Join, NodeAddresses, NodeCredential, SiteDescriptor, TimingProfile,
+};
 use topology::state::{ClusterRecord, DrainRecord};
 use topology::{ControlRefusal, ControlState};
 use types::ids::{IdError, MachineVersion, NodeId, NodeName, RequestId, SiteId};
@@ -35,7 +37,12 @@ pub(super) fn join(request: &JoinRequest, cluster: &ClusterRecord) -> Result<Joi
         name => TimingProfile::from_name(name)
             .ok_or_else(|| field_invalid("profile", "must be one of lan, regional, global"))?,
     };
+    let public_key = request.public_key[..].try_into();
     Ok(Join {
+        credential: NodeCredential {
+            public_key: public_key.map_err(|_| field_invalid("public_key", "must be 32 bytes"))?,
+            token_id: request.token_id,
+        },
         request_id: RequestId::new(&request.request_id).map_err(invalid_field("request_id"))?,
         node: NodeName::new(&request.node).map_err(invalid_field("node"))?,
         site: SiteDescriptor {
@@ -181,6 +188,7 @@ fn control_refusal(refused: &ControlRefusal) -> Refusal {
         C::ConfigVersionMismatch { .. } => R::RoutingConfigVersionStale,
         C::LayoutVersionMismatch { .. } => R::LayoutVersionStale,
         C::RequestIdReused { .. } => R::RequestIdReused,
+        C::JoinTokenUsed => R::Unauthenticated,
         C::TooManyRequests { .. } => R::RateLimited,
         C::TooManyNodes { .. } | C::TooManyCells { .. } => R::ResourceExhausted,
         C::NoSuccessor { .. }

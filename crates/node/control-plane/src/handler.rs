@@ -11,7 +11,8 @@ use cells::CellHost;
 use ports::{CallResult, LeaderClient, OpenedStream, ReadError};
 use proto_api::v1::*;
 use proto_internal::raft::v1::{
-    AnnounceRequest, AnnounceResponse, ForwardCall, ForwardStreamRequest, JoinRequest, JoinResponse,
+    AnnounceRequest, AnnounceResponse, ForwardCall, ForwardStreamRequest, JoinRequest,
+    JoinResponse, MemberKey,
 };
 use requests::errors::{self, RefusalExt as _, refusal};
 use requests::methods::{Handlers, Target};
@@ -208,8 +209,15 @@ impl ControlHandler {
 
     async fn join(&self, request: &JoinRequest) -> Result<JoinResponse, Refusal> {
         self.read_barrier().await?;
-        let cluster = self.proposer.state().latest().cluster.clone();
+        let state = self.proposer.state().latest();
+        let cluster = state.cluster.clone();
         let cluster = cluster.ok_or_else(|| errors::forming("the cluster"))?;
+        // The node that forwarded the request may not know of a removal yet.
+        if request.token_id == 0 && !state.has_member_key(&request.site, &request.public_key) {
+            return Err(errors::unauthenticated(
+                "this node was removed, so it needs a join token",
+            ));
+        }
         let command = ControlCommand::Join(convert::join(request, &cluster)?);
         let done = self
             .proposer
@@ -229,6 +237,15 @@ impl ControlHandler {
                 .member_nodes()
                 .map(|(id, node)| convert::node_view(id, node))
                 .collect(),
+            member_keys: state
+                .member_nodes()
+                .map(|(id, node)| MemberKey {
+                    node_id: id.0,
+                    public_key: node.credential.public_key.to_vec().into(),
+                })
+                .collect(),
+            next_node_id: state.next_node.0,
+            ..JoinResponse::default()
         })
     }
 

@@ -23,8 +23,8 @@ use storage::NodeIdentity;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use topology::command::{
-    ApplyRoutingConfig, BootstrapCluster, ClusterId, CreateCell, NodeAddresses, RemoveNode,
-    TimingProfile,
+    ApplyRoutingConfig, BootstrapCluster, ClusterId, CreateCell, NodeAddresses, NodeCredential,
+    RemoveNode, TimingProfile,
 };
 use topology::{ControlCommand, ControlState};
 use types::ids::{
@@ -392,6 +392,10 @@ impl Reconciler {
             cluster_name: bootstrap.cluster_name.clone(),
             profile: TimingProfile::from_name(&self.identity.profile).unwrap_or(TimingProfile::Lan),
             one_cell: bootstrap.one_cell,
+            credential: NodeCredential {
+                public_key: bootstrap.public_key,
+                token_id: 0,
+            },
             node: NodeName::new(&self.identity.node_name).map_err(|error| error.to_string())?,
             site: convert::site_profile(site),
             addresses: NodeAddresses {

@@ -50,6 +50,7 @@ impl TestCluster {
             index: 0,
         };
         cluster.apply(ControlCommand::Bootstrap(BootstrapCluster {
+            credential: topology::command::NodeCredential::default(),
             cluster: ClusterId::new("c").unwrap(),
             cluster_name: "test".to_owned(),
             profile: TimingProfile::Lan,
@@ -66,6 +67,7 @@ impl TestCluster {
     /// Adds the node `node` at the site `at`.
     pub fn joined(mut self, at: &str, node: &str) -> Self {
         self.apply(ControlCommand::Join(Join {
+            credential: topology::command::NodeCredential::default(),
             request_id: RequestId::new(node).unwrap(),
             node: NodeName::new(node).unwrap(),
             site: profile_of(at),

@@ -16,6 +16,7 @@ use proto_api::v1::{
     SendIndicatorResponse, SendRequest, SetLogLevelRequest, StreamConversationRequest,
     StreamConversationResponse,
 };
+use proto_internal::raft::v1 as pb;
 use proto_internal::raft::v1::{
     ForwardCall, ForwardStreamRequest, NodeStatusResponse, SkipMarkerRequest, SkipMarkerResponse,
     SpoolRecord, SpoolResponse, VerifyReplicaRequest, forward_stream_request,
@@ -100,6 +101,23 @@ impl NodeStatusSource for StubNode {
 
     async fn archive_request(&self, _call: &ForwardCall) -> CallResult {
         Err(errors::not_leader(None))
+    }
+}
+
+#[async_trait::async_trait]
+impl crate::serve::PeerKeys for StubNode {
+    async fn authorize(&self, _: &mut pb::JoinRequest) -> Result<(), Refusal> {
+        Ok(())
+    }
+
+    fn welcome(&self, _: &mut pb::JoinResponse, _: &platform::PublicKey) {}
+
+    async fn store_key(&self, _: &pb::StoreKeyRequest) -> Result<pb::StoreKeyResponse, Refusal> {
+        Ok(pb::StoreKeyResponse {})
+    }
+
+    fn fetch_keys(&self) -> pb::FetchKeysResponse {
+        pb::FetchKeysResponse::default()
     }
 }
 
@@ -230,6 +248,7 @@ impl ForwardFixture {
         let site = |at: usize| SiteId::new(SITES[at]).unwrap();
         for (at, name) in SITES.iter().enumerate() {
             let node = NodeRecord {
+                credential: topology::command::NodeCredential::default(),
                 name: NodeName::new(&format!("{name}-n1")).unwrap(),
                 site: site(at),
                 addresses: NodeAddresses {
@@ -332,6 +351,7 @@ impl ForwardFixture {
             control: self.control.subscribe().into(),
             introspection: Arc::new(StubNode(id)),
             admin: Arc::new(StubNode(id)),
+            keys: Arc::new(StubNode(id)),
         };
         let listening = self.env.network.listen("127.0.0.1:0".parse().unwrap());
         let listener = listening.await.unwrap();

@@ -166,6 +166,9 @@ impl LinkTask {
     }
 
     async fn handshake(&self, conn: BoxConn) -> Result<EstablishedConn, String> {
+        let conn = platform::secure_dialed(&*self.env.network, conn, Some(self.peer))
+            .await
+            .map_err(|error| error.to_string())?;
         let channel = raft::http2_over(&endpoint(), conn)
             .await
             .map_err(|error| root_cause(&error))?;
@@ -270,7 +273,10 @@ pub async fn connect(
             let address = address.clone();
             async move {
                 let dialed = match purpose {
-                    Some(purpose) => purpose.dial(&*network, &address).await,
+                    Some(purpose) => {
+                        let conn = purpose.dial(&*network, &address).await?;
+                        platform::secure_dialed(&*network, conn, None).await
+                    }
                     None => network.dial(&address).await,
                 };
                 dialed.map(TokioIo::new)

@@ -3,6 +3,7 @@
 //!
 //! The first frame of a connection must identify the sender and the intended receiver. A forwarded
 //! call is handled locally, refused, or relayed to the node that it names.
+//! A caller that is not a member can only ask to join.
 //!
 //! See the parent module for leader discovery and `session` for streams. The leader handlers in
 //! `cell-handlers` and `control-plane` execute the calls.
@@ -13,15 +14,17 @@ use std::time::Duration;
 
 use control_state::ControlStateWatch;
 use grpc::raft::v1::forward_service_server::{ForwardService, ForwardServiceServer};
+use platform::{PeerIdentity, PublicKey};
 use ports::{CallResult, LeaderClient, NodeAdmin};
-use proto_api::rpc::decode_response;
+use proto_api::rpc::{decode_response, encode};
 use proto_api::v1::{RealtimeStats, Refusal, ReplicaVerification};
 use proto_internal::raft::v1::{
-    DiscoverRequest, DiscoverResponse, ForwardCall, ForwardHello, ForwardRequest, ForwardResponse,
-    ForwardWindow, JoinRequest, JoinResponse, NodeStatusRequest, NodeStatusResponse,
-    RealtimeStatsRequest, ReplicaHashesRequest, ReplicaHashesResponse, SkipMarkerRequest,
-    SkipMarkerResponse, SpoolRecord, SpoolResponse, VerifyReplicaRequest, WatchDrillRequest,
-    WatchDrillResponse, forward_request, forward_response,
+    DiscoverRequest, DiscoverResponse, FetchKeysRequest, FetchKeysResponse, ForwardCall,
+    ForwardHello, ForwardRequest, ForwardResponse, ForwardWindow, JoinRequest, JoinResponse,
+    NodeStatusRequest, NodeStatusResponse, RealtimeStatsRequest, ReplicaHashesRequest,
+    ReplicaHashesResponse, SkipMarkerRequest, SkipMarkerResponse, SpoolRecord, SpoolResponse,
+    StoreKeyRequest, StoreKeyResponse, VerifyReplicaRequest, WatchDrillRequest, WatchDrillResponse,
+    forward_request, forward_response,
 };
 use requests::methods::Handlers;
 use requests::{StatsDetail, errors};
@@ -61,6 +64,21 @@ pub struct ForwardHandler {
     pub introspection: Arc<dyn NodeStatusSource>,
     /// Handles node administration requests.
     pub admin: Arc<dyn NodeAdmin>,
+    /// Admits joining nodes and exchanges cluster keys.
+    pub keys: Arc<dyn PeerKeys>,
+}
+
+/// The node's keys, as its peers need them.
+#[async_trait::async_trait]
+pub trait PeerKeys: Send + Sync + 'static {
+    /// Checks that a node may join, and replaces the request's token with the token's ID.
+    async fn authorize(&self, request: &mut JoinRequest) -> Result<(), Refusal>;
+    /// Adds the cluster's keys to the response for the node with the public key `key`.
+    fn welcome(&self, response: &mut JoinResponse, key: &PublicKey);
+    /// Durably stores a new cluster key.
+    async fn store_key(&self, request: &StoreKeyRequest) -> Result<StoreKeyResponse, Refusal>;
+    /// Returns the cluster keys for a member that missed a rotation.
+    fn fetch_keys(&self) -> FetchKeysResponse;
 }
 
 /// Requests that peers send to a specific node about its own state and replicas.
@@ -208,11 +226,15 @@ impl ForwardService for ForwardHandler {
         &self,
         request: Request<Streaming<ForwardRequest>>,
     ) -> Result<Response<Self::ForwardStream>, Status> {
+        let caller = request.extensions().get::<PeerIdentity>().copied();
         let mut incoming = request.into_inner();
         let first = timeout(HELLO_TIMEOUT, incoming.message()).await;
         let first = first
             .map_err(|_| Status::deadline_exceeded("timed out waiting for the hello frame"))??;
         let (edge, window) = self.validate_hello(first)?;
+        if caller.is_some_and(|caller| caller.member != Some(edge.node.0)) {
+            return Err(not_a_member());
+        }
         let (out, frames) = mpsc::channel(OUT_FRAMES_MAX);
         // The queue is empty, so this cannot fail.
         let _ = out.try_send(self.hello());
@@ -245,19 +267,34 @@ impl ForwardService for ForwardHandler {
             let refusal = errors::wrong_cluster(local, remote);
             return Err(errors::status(refusal));
         }
+        let caller = request.extensions().get::<PeerIdentity>().copied();
+        let mut request = request.into_inner();
+        let key = PublicKey::try_from(&request.public_key[..]).ok();
+        let Some(key) = key.filter(|_| caller.is_none_or(|caller| caller.public_key == key)) else {
+            let refusal =
+                errors::unauthenticated("the caller has not proven that it holds its key");
+            return Err(errors::status(refusal));
+        };
+        self.keys
+            .authorize(&mut request)
+            .await
+            .map_err(errors::status)?;
         let call = ForwardCall {
             group: 0,
             deadline_ms: millis(JOIN_DEADLINE),
-            ..ForwardCall::new(request.get_ref())
+            ..ForwardCall::new(&request)
         };
         let joined = decode_response(self.forwarder.call(call).await);
-        joined.map(Response::new).map_err(errors::status)
+        let mut joined: JoinResponse = joined.map_err(errors::status)?;
+        self.keys.welcome(&mut joined, &key);
+        Ok(Response::new(joined))
     }
 
     async fn discover(
         &self,
         request: Request<DiscoverRequest>,
     ) -> Result<Response<DiscoverResponse>, Status> {
+        require_member(&request)?;
         let caller = request.into_inner();
         let local = &self.forwarder.shared.identity.cluster_id;
         if caller.cluster_id != *local {
@@ -274,6 +311,7 @@ impl ForwardService for ForwardHandler {
         &self,
         request: Request<WatchDrillRequest>,
     ) -> Result<Response<WatchDrillResponse>, Status> {
+        require_member(&request)?;
         let drill = request.into_inner();
         let local = &self.forwarder.shared.identity.cluster_id;
         if drill.cluster_id != *local {
@@ -288,9 +326,22 @@ impl ForwardService for ForwardHandler {
     }
 }
 
+/// Refuses a request whose TLS connection is not from a member.
+fn require_member<T>(request: &Request<T>) -> Result<(), Status> {
+    match request.extensions().get::<PeerIdentity>() {
+        Some(PeerIdentity { member: None, .. }) => Err(not_a_member()),
+        _ => Ok(()),
+    }
+}
+
+fn not_a_member() -> Status {
+    Status::permission_denied("the caller's certificate is not that of this member of the cluster")
+}
+
 /// Returns true if handling the call waits for the local disk, which can take arbitrarily long.
 pub(super) fn waits_for_disk(call: &ForwardCall) -> bool {
-    call.relay_to == 0 && (call.is_for_archive() || call.is::<SpoolRecord>())
+    call.relay_to == 0
+        && (call.is_for_archive() || call.is::<SpoolRecord>() || call.is::<StoreKeyRequest>())
 }
 
 /// Resolves when `node` is removed from the cluster.
@@ -312,6 +363,12 @@ impl ForwardHandler {
         }
         if NODE_HANDLERS.contains(&call.method) {
             return NODE_HANDLERS.call(&self.introspection, &call).await;
+        }
+        if let Some(request) = call.request::<StoreKeyRequest>() {
+            return Ok(encode(&self.keys.store_key(&request).await?));
+        }
+        if call.is::<FetchKeysRequest>() {
+            return Ok(encode(&self.keys.fetch_keys()));
         }
         if call.is_for_archive() {
             return self.introspection.archive_request(&call).await;

@@ -35,7 +35,8 @@ use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use platform::{
-    BoxConn, ConnPurpose, Executor, Listener, PreambleError, Random, ResourceUsage, Throttle,
+    BoxConn, ConnPurpose, Executor, Listener, PeerSecurity, PreambleError, Random, ResourceUsage,
+    Throttle,
 };
 use requests::metrics::{RpcMetrics, StatusOverride};
 use tokio::sync::{Semaphore, watch};
@@ -65,6 +66,8 @@ const AGE_JITTER: f64 = 0.1;
 /// Maximum age of a connection to the admin listener. Monitoring systems keep their connection
 /// open.
 const ADMIN_MAX_AGE: Duration = Duration::from_secs(3_600);
+/// How long a caller that is not a member may keep a connection to the peer port. A join takes less.
+const GUEST_CONNECTION_MAX: Duration = Duration::from_secs(15);
 /// Size of a connection's send buffer, in bytes.
 const SEND_BUFFER_BYTES: usize = 1024 * 1024;
 
@@ -100,6 +103,8 @@ pub struct ListenerLimits {
     pub(crate) eviction: EvictionPolicy,
     /// A further limit on connections, which follows from the open file limit.
     pub(crate) descriptors: Option<DescriptorShare>,
+    /// Secures connections from other nodes. `None` on an in-process network.
+    pub(crate) peer_security: Option<Arc<dyn PeerSecurity>>,
 }
 
 impl ListenerLimits {
@@ -119,6 +124,7 @@ impl ListenerLimits {
             max_age: Some(age),
             eviction: EvictionPolicy::UnusedFor(FIRST_CALL_GRACE),
             descriptors: None,
+            peer_security: None,
         }
     }
 
@@ -152,6 +158,16 @@ impl ListenerLimits {
             max_age: None,
             eviction: EvictionPolicy::UnusedFor(Duration::ZERO),
             descriptors: None,
+            peer_security: None,
+        }
+    }
+
+    /// Makes connections from other nodes complete a handshake with `peer_security` first.
+    #[must_use]
+    pub fn with_peer_security(self, peer_security: Option<Arc<dyn PeerSecurity>>) -> Self {
+        Self {
+            peer_security,
+            ..self
         }
     }
 
@@ -410,7 +426,7 @@ impl AcceptedConn {
             purpose = timeout_at(self.deadline, ConnPurpose::read_from(&mut self.connection)) => purpose,
         };
         match purpose {
-            Ok(Ok(ConnPurpose::Consensus)) => self.serve(consensus).await,
+            Ok(Ok(ConnPurpose::Consensus)) => self.serve_peer(consensus).await,
             Ok(Ok(ConnPurpose::Forwarding)) => {
                 let executor = forwarding.executor.clone();
                 executor
@@ -433,7 +449,30 @@ impl AcceptedConn {
                 return;
             }
         }
-        self.serve(services).await;
+        self.serve_peer(services).await;
+    }
+
+    /// Secures a node-to-node connection, and attaches the caller's identity to its requests.
+    async fn serve_peer(mut self, mut services: ServiceSet) {
+        let Some(security) = self.shared.limits.peer_security.clone() else {
+            return self.serve(services).await;
+        };
+        let abort = self.slot.abort.clone();
+        let handshake = timeout_at(self.deadline, security.accept(self.connection));
+        let identity = match abort.run_until_cancelled(handshake).await {
+            Some(Ok(Ok((connection, identity)))) => {
+                self.connection = connection;
+                identity
+            }
+            Some(Ok(Err(error))) => return self.shared.log_refusal(self.from, &error),
+            Some(Err(_)) | None => return,
+        };
+        let router = services.routes.into_axum_router();
+        services.routes = Routes::from(router.layer(axum::Extension(identity))).prepare();
+        match identity.member {
+            Some(_) => self.serve(services).await,
+            None => drop(tokio::time::timeout(GUEST_CONNECTION_MAX, self.serve(services)).await),
+        }
     }
 
     async fn serve(self, services: ServiceSet) {
@@ -475,7 +514,7 @@ impl ListenerShared {
     }
 
     /// Logs why a connection to the peer port was refused. Warnings are throttled.
-    fn log_refusal(&self, from: SocketAddr, reason: &PreambleError) {
+    fn log_refusal(&self, from: SocketAddr, reason: &dyn std::fmt::Display) {
         if self.refusal_log_throttle.is_due(REFUSAL_LOG_INTERVAL) {
             tracing::warn!(%from, %reason, "refused a connection to the peer port");
         } else {

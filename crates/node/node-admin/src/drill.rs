@@ -27,9 +27,9 @@ use types::ids::{NodeId, SiteId};
 /// Interval at which a node that a drill has isolated asks the other sites whether the drill must
 /// end.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Timeout after which a node counts as unreachable. Connecting and making one call takes three
+/// Timeout after which a node counts as unreachable. Connecting, TLS and one call take four
 /// round trips of 250 ms.
-const POLL_TIMEOUT: Duration = Duration::from_secs(1);
+const POLL_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// How long a Raft group may lack a quorum before the drill (a simulated site outage) is aborted.
 /// This is enough for an election or a node restart, and equals the delay before a site is declared
 /// degraded or down.

@@ -38,6 +38,11 @@ impl NetworkIsolation {
         Arc::clone(&self.bypass)
     }
 
+    /// Wraps the network that is not affected by the isolation, for example in TLS.
+    pub fn wrap_bypass(&mut self, wrap: impl FnOnce(&Arc<dyn Network>) -> Arc<dyn Network>) {
+        self.bypass = wrap(&self.bypass);
+    }
+
     /// Returns `env` with its network wrapped so that all I/O blocks while the node is isolated.
     pub fn wrap_env(&self, env: Env) -> Env {
         let network = IsolatableNetwork {
@@ -63,6 +68,10 @@ struct IsolatableNetwork {
 
 #[async_trait]
 impl Network for IsolatableNetwork {
+    fn is_in_process(&self) -> bool {
+        self.inner.is_in_process()
+    }
+
     async fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn Listener>> {
         Ok(Box::new(IsolatableListener {
             inner: self.inner.listen(addr).await?,

@@ -316,7 +316,7 @@ fn next(status: &GetStatusResponse, formed: bool) -> Vec<String> {
             .find(|node| node.reachable)
             .map_or("", |node| node.peer_address.as_str());
         next.push(format!(
-            "antiphon join {seed} --site NAME    run on a machine at a new site"
+            "antiphon join {seed} --site NAME --token TOKEN    run at a new site; see antiphon token join"
         ));
     }
     if status

@@ -52,6 +52,24 @@ impl ForwardCall {
     }
 }
 
+/// Implements `Debug` without any fields, for messages that hold secrets.
+macro_rules! opaque_debug {
+    ($($message:ident),*) => {$(
+        impl std::fmt::Debug for $message {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.debug_struct(stringify!($message)).finish_non_exhaustive()
+            }
+        }
+    )*};
+}
+
+opaque_debug!(
+    JoinRequest,
+    JoinResponse,
+    StoreKeyRequest,
+    FetchKeysResponse
+);
+
 /// Implements [`Rpc`] for each `Method(Request) -> Response;` entry.
 macro_rules! methods {
     ($service:literal; $(
@@ -114,6 +132,10 @@ methods! { "Node";
     VerifyReplica(VerifyReplicaRequest) -> api::ReplicaVerification;
     /// Stores a second copy of a customer message in the receiver's spool.
     Spool(SpoolRecord) -> SpoolResponse;
+    /// Stores a new cluster key on the receiver.
+    StoreKey(StoreKeyRequest) -> StoreKeyResponse;
+    /// Reads the receiver's cluster keys.
+    FetchKeys(FetchKeysRequest) -> FetchKeysResponse, read_only: true;
 }
 
 methods! { "Archive";

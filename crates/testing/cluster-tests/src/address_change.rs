@@ -39,7 +39,11 @@ fn config(site: &str, port: u16, seeds: &[u16]) -> Config {
     config
 }
 
-async fn start(env: &Env, config: Config) -> Node {
+async fn start(env: &Env, mut config: Config) -> Node {
+    let tokens = server::JoinTokens::load(env, "/sha".as_ref())
+        .await
+        .unwrap();
+    config.cluster.join_token = tokens.issue(&config.site.name, u64::MAX, &env.random);
     let env = Env {
         random: env.random.fork(),
         ..env.clone()
@@ -133,6 +137,10 @@ struct OneName(Arc<dyn Network>);
 
 #[async_trait]
 impl Network for OneName {
+    fn is_in_process(&self) -> bool {
+        true
+    }
+
     async fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn Listener>> {
         self.0.listen(addr).await
     }

@@ -194,6 +194,7 @@ pub(super) async fn join_node_at(env: &Env, dev: &DevCluster, (at, name): (usize
     let mut config = config(&options, at);
     config.node.name = name.to_owned();
     config.cluster.join = vec![dev.nodes()[2].addresses().peer.to_string()];
+    config.cluster.join_token = dev.nodes()[2].join_token(&config.site.name);
     let env = Env {
         random: env.random.fork(),
         disk: Arc::new(MemoryDisk::default()),

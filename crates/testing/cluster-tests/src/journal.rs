@@ -42,6 +42,7 @@ async fn formed(env: &Env) -> [Node; 3] {
     let join = |site| {
         let mut joining = config(site);
         joining.cluster.join = vec![first.addresses().peer.to_string()];
+        joining.cluster.join_token = first.join_token(&joining.site.name);
         run(joining, env.clone())
     };
     let nodes = [

@@ -58,6 +58,7 @@ pub(super) async fn join_site_on(machine: &Env, dev: &DevCluster, site: &str) ->
     config.site.name = site.to_owned();
     config.node.name = format!("{site}-n1");
     config.cluster.join = vec![dev.nodes()[1].addresses().peer.to_string()];
+    config.cluster.join_token = dev.nodes()[1].join_token(&config.site.name);
     start_and_wait_ready(machine, config).await.unwrap()
 }
 

@@ -36,6 +36,7 @@ mod malformed_requests;
 mod membership;
 mod metrics;
 mod multi_cell;
+mod node_keys;
 mod paging;
 mod recover;
 mod replace_node;

@@ -90,6 +90,7 @@ async fn joined_node_reports_the_name_of_the_cluster() {
     config.node.name = "spare".to_owned();
     config.cluster.name = "default".to_owned();
     config.cluster.join = vec![dev.nodes()[1].addresses().peer.to_string()];
+    config.cluster.join_token = dev.nodes()[1].join_token(&config.site.name);
     let joined = start_and_wait_ready(&machine, config).await.unwrap();
     let address = joined.addresses().admin.unwrap().to_string();
     let (_, page) = http_get(&env, &address, "/metrics").await;

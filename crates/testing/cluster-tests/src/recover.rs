@@ -38,6 +38,10 @@ pub(super) async fn start_node(
     let mut config = config(&options(), at);
     config.node.data_dir = format!("/cluster/{data}");
     config.cluster.join = join.to_vec();
+    if !join.is_empty() {
+        let tokens = server::JoinTokens::load(env, "/cluster/sha".as_ref()).await?;
+        config.cluster.join_token = tokens.issue(&config.site.name, u64::MAX, &env.random);
+    }
     start_and_wait_ready(env, config).await
 }
 
@@ -116,6 +120,7 @@ async fn recovery_refuses_node_without_any_cell() {
     config.node.name = "sha-n2".to_owned();
     config.node.data_dir = "/cluster/spare".to_owned();
     config.cluster.join = vec![dev.nodes()[1].addresses().peer.to_string()];
+    config.cluster.join_token = dev.nodes()[1].join_token(&config.site.name);
     let spare = run(config.clone(), env.clone()).await.unwrap();
     let mut ready = spare.ready();
     // Drop the borrowed value right away. Holding it would block the node from updating its

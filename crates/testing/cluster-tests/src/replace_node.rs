@@ -179,6 +179,7 @@ async fn unused_replacement_is_removed_when_original_node_returns() {
     let mut replacement_config = second(true);
     replacement_config.node.name = format!("fra-n1-r{was}");
     replacement_config.cluster.join = vec![sha.addresses().peer.to_string()];
+    replacement_config.cluster.join_token = sha.join_token("fra");
     let nowhere = AdvertisedAddresses {
         api: "127.0.0.1:9".to_owned(),
         peer: "127.0.0.1:9".to_owned(),

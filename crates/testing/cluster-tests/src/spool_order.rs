@@ -170,6 +170,7 @@ async fn returning_node_receives_earlier_spooled_messages_with_the_next_one() {
     second.node.name = "sha-n2".to_owned();
     second.node.data_dir = "/cluster/sha-n2".to_owned();
     second.cluster.join = vec![dev.nodes()[2].addresses().peer.to_string()];
+    second.cluster.join_token = dev.nodes()[2].join_token(&second.site.name);
     let near = start_and_wait_ready(&env, second.clone()).await.unwrap();
     near.kill().await;
     let mut here = isolate_first_site(&env, &dev).await;

@@ -176,6 +176,7 @@ async fn node_restarts_after_a_crash_between_marker_and_first_entry() {
     for _ in 0..2 {
         let node = run(config("sha"), env.clone()).await.unwrap();
         joining.cluster.join = vec![node.addresses().peer.to_string()];
+        joining.cluster.join_token = node.join_token(&joining.site.name);
         let (joined, _) = bootstrap::join::join(&joining, &env, other, &advertised)
             .await
             .expect("the cluster was bootstrapped");
@@ -194,6 +195,7 @@ async fn joined_node_ignores_a_leftover_bootstrap_file() {
         .expect("the bootstrap file exists at first");
     let mut joining = config("fra");
     joining.cluster.join = vec![node.addresses().peer.to_string()];
+    joining.cluster.join_token = node.join_token(&joining.site.name);
     let dir = Path::new("/fra");
     env.disk.create_dir_all(dir).await.unwrap();
     files::write(&env, dir, "founding.toml", leftover.clone())
@@ -221,11 +223,13 @@ async fn join_is_refused_for_a_duplicate_name_or_different_profile() {
     let mut same_name = config("fra");
     same_name.node.name = "sha-n1".to_owned();
     same_name.cluster.join = vec![seed.clone()];
+    same_name.cluster.join_token = node.join_token("fra");
     let error = startup_error(same_name, &env).await.to_string();
     assert!(error.contains("NODE_NAME_TAKEN"), "{error}");
     let mut profile = config("iad");
     profile.cluster.profile = "global".to_owned();
     profile.cluster.join = vec![seed];
+    profile.cluster.join_token = node.join_token("iad");
     let error = startup_error(profile, &env).await.to_string();
     assert!(error.contains("PROFILE_MISMATCH"), "{error}");
     node.kill().await;
@@ -241,6 +245,7 @@ async fn repeated_join_returns_the_same_node_id() {
     };
     let mut joining = config("fra");
     joining.cluster.join = vec![node.addresses().peer.to_string()];
+    joining.cluster.join_token = node.join_token(&joining.site.name);
     let dir = PathBuf::from("/fra");
     env.disk.create_dir_all(&dir).await.unwrap();
     let (first, members) = bootstrap::join::join(&joining, &env, &dir, &advertised)
@@ -351,6 +356,7 @@ async fn join_names_addresses_that_are_not_peer_ports_and_skips_them() {
     let peer = addresses.peer.to_string();
     let mut joining = config("fra");
     joining.listen.peer.set_port(7_777);
+    joining.cluster.join_token = node.join_token("fra");
     let wrong = [
         (addresses.api.to_string(), peer.as_str()),
         (addresses.admin.unwrap().to_string(), "admin port"),
@@ -375,9 +381,16 @@ async fn join_names_addresses_that_are_not_peer_ports_and_skips_them() {
 #[tokio::test(start_paused = true)]
 async fn join_keeps_retrying_a_proxy_whose_node_is_not_running() {
     let env = memory::env(1);
+    init(&config("sha"), &env, InitOptions::default())
+        .await
+        .unwrap();
+    let tokens = server::JoinTokens::load(&env, Path::new("/sha"))
+        .await
+        .unwrap();
     for reply in ["", "HTTP/1.1 503 Service Unavailable\r\n\r\n"] {
         let mut joining = config("fra");
         joining.cluster.join = vec![foreign_server(&env, reply).await];
+        joining.cluster.join_token = tokens.issue("fra", u64::MAX, &env.random);
         let error = startup_error(joining, &env).await;
         assert!(matches!(error, NodeError::JoinTimedOut { .. }), "{error}");
     }
@@ -393,8 +406,10 @@ async fn interrupted_join_can_be_repeated_with_another_site() {
     };
     let mut joining = config("fra");
     joining.cluster.join = vec![node.addresses().peer.to_string()];
+    joining.cluster.join_token = node.join_token(&joining.site.name);
     let mut mistyped = joining.clone();
     mistyped.site.name = "far".to_owned();
+    mistyped.cluster.join_token = node.join_token("far");
     let dir = Path::new("/fra");
     env.disk.create_dir_all(dir).await.unwrap();
     // The cluster accepts the node, which stops before it stores its identity.

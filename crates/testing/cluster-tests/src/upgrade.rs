@@ -18,6 +18,8 @@ async fn new_command_is_refused_until_older_node_is_removed() {
     let channel = link::channel(Arc::clone(&env.network), peer).await.unwrap();
     let older = JoinRequest {
         request_id: "join-1".to_owned(),
+        public_key: vec![1; 32].into(),
+        token: dev.nodes()[0].join_token("fra"),
         node: "fra-old".to_owned(),
         site: "fra".to_owned(),
         api_address: "127.0.0.1:1".to_owned(),

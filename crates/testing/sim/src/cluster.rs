@@ -17,7 +17,7 @@ use platform::Env;
 use platform::memory::{Faults, MemoryDisk, Unsynced};
 use prost::Message as _;
 use proto_internal::raft::v1::RollbackGuardFile;
-use server::{InitOptions, NodeError, NodeInspector, init};
+use server::{InitOptions, JoinTokens, NodeError, NodeInspector, init};
 use tokio::time::sleep;
 use topology::placement::{cells_of_node, control_voters};
 use types::ids::NodeId;
@@ -109,6 +109,7 @@ pub struct Cluster {
     nodes: Vec<NodeHost>,
     /// Index of the node that joins after bootstrap. Cleared once that node starts.
     late_joiner: Option<usize>,
+    join_tokens: SharedJoinTokens,
     checker: Checker,
     sync_latency: Duration,
 }
@@ -145,6 +146,7 @@ impl Cluster {
             }
         }
         Self {
+            join_tokens: Arc::default(),
             late_joiner: params.joins_late.then(|| nodes.len() - 1),
             nodes,
             checker: checker.clone(),
@@ -421,6 +423,7 @@ impl Cluster {
         let process = Process {
             index,
             config: node.config.clone(),
+            join_tokens: self.join_tokens.clone(),
             bootstrap: node.bootstraps.then(|| InitOptions {
                 profile: Some(params.profile),
                 routing_config: Some(crate::load::initial_routing_config(params)),
@@ -538,11 +541,15 @@ fn config(site: usize, name: &str, host: HostId, first: Option<&NodeHost>) -> Co
     config
 }
 
+/// The issuer of join tokens, once the first node has created the cluster. It stands for an operator.
+type SharedJoinTokens = Arc<Mutex<Option<JoinTokens>>>;
+
 /// One node process, including the loop that retries a failed start.
 struct Process {
     index: usize,
     config: Config,
     bootstrap: Option<InitOptions>,
+    join_tokens: SharedJoinTokens,
     state: Arc<ProcessState>,
     checker: Checker,
     disk: MemoryDisk,
@@ -617,8 +624,22 @@ impl Process {
                 Ok(_) | Err(NodeError::AlreadyInitialized { .. }) => {}
                 Err(error) => return Err(error),
             }
+            let is_first_start = self.join_tokens.lock().is_none();
+            if is_first_start {
+                let tokens = JoinTokens::load(env, Path::new(&self.config.node.data_dir)).await?;
+                *self.join_tokens.lock() = Some(tokens);
+            }
         }
-        server::run(self.config.clone(), env.clone()).await
+        let tokens = loop {
+            let tokens = self.join_tokens.lock().clone();
+            match tokens {
+                Some(tokens) => break tokens,
+                None => sleep(self.poll_interval).await,
+            }
+        };
+        let mut config = self.config.clone();
+        config.cluster.join_token = tokens.issue(&config.site.name, u64::MAX, &env.random);
+        server::run(config, env.clone()).await
     }
 
     /// Reports a startup failure to the checker. A refused or unanswered join request is expected

@@ -147,11 +147,29 @@ impl LocalCluster {
         Ok(())
     }
 
+    /// Creates a token for joining at `site`, from the data directory of the node at index `member`.
+    pub async fn join_token(&self, member: usize, site: &str) -> anyhow::Result<String> {
+        let node = &self.nodes[member];
+        let mut command = node.location.run(&self.binary);
+        command
+            .args(["token", "join", "--site", site, "--data"])
+            .arg(&node.data);
+        let output = command.output().await?;
+        if !output.status.success() {
+            bail!(
+                "`antiphon token join` failed: {}",
+                String::from_utf8_lossy(&output.stderr)
+            );
+        }
+        Ok(String::from_utf8(output.stdout)?.trim().to_owned())
+    }
+
     /// Joins a node to the cluster through `seed` and waits until it responds. Starts `serve` if
     /// the `join` process exits successfully instead of continuing as the node.
     async fn join(&mut self, (at, seed): (usize, usize)) -> anyhow::Result<()> {
+        let token = self.join_token(seed, &self.nodes[at].location.site).await?;
         let seed = self.nodes[seed].peer.clone();
-        let mut command = self.command(at, &["join", &seed]);
+        let mut command = self.command(at, &["join", &seed, "--token", &token]);
         self.nodes[at].child = Some(command.spawn().context("cannot start the node")?);
         let deadline = Instant::now() + START_TIMEOUT;
         let mut poll = poll_interval();

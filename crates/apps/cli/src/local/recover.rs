@@ -47,10 +47,7 @@ pub fn recover(args: &RecoverArgs) -> Result<Exit, CliError> {
         "next, start this node: antiphon serve{}",
         flag.unwrap_or_default()
     );
-    eprintln!(
-        "then, at each other site, with an empty data directory: antiphon join {} --site SITE",
-        super::advertised_peer_address(config)
-    );
+    super::print_join_steps(config);
     Ok(Exit::Ok)
 }
 

@@ -278,7 +278,7 @@ fn warn_unsaved_flags(path: &Path, layered: &LayeredConfig) {
     let values = layered.values();
     let flags = values
         .iter()
-        .filter(|(_, _, origin)| *origin == ConfigOrigin::Flag);
+        .filter(|(key, _, origin)| *origin == ConfigOrigin::Flag && key != config::JOIN_TOKEN_KEY);
     for (key, value, _) in flags {
         eprintln!(
             "note: {key} = {value} was set by a flag and is not saved; the existing file {} was not changed",
@@ -295,7 +295,7 @@ fn text(layered: &LayeredConfig) -> String {
         let Some((key_section, name)) = key.split_once('.') else {
             continue;
         };
-        if origin == ConfigOrigin::Default {
+        if origin == ConfigOrigin::Default || key == config::JOIN_TOKEN_KEY {
             continue;
         }
         if section != key_section {

@@ -95,6 +95,10 @@ struct DelayedNetwork {
 
 #[async_trait]
 impl Network for DelayedNetwork {
+    fn is_in_process(&self) -> bool {
+        self.inner.is_in_process()
+    }
+
     async fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn Listener>> {
         let listener = self.inner.listen(addr).await?;
         self.ports

@@ -62,6 +62,10 @@ impl MemoryNetwork {
 
 #[async_trait]
 impl Network for MemoryNetwork {
+    fn is_in_process(&self) -> bool {
+        true
+    }
+
     async fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn Listener>> {
         let (port, backlog) = bounded("backlog", BACKLOG_MAX);
         let chosen = self.bind_port(addr.port(), port)?;

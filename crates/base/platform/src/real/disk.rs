@@ -7,7 +7,7 @@
 
 use std::fs::{self, File, FileType, OpenOptions, TryLockError};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
@@ -235,7 +235,8 @@ impl Disk for RealDisk {
 
 fn options(create: CreateMode) -> OpenOptions {
     let mut options = OpenOptions::new();
-    options.read(true).write(true);
+    // Files hold keys and conversations, so only their owner may read them.
+    options.read(true).write(true).mode(0o600);
     match create {
         CreateMode::Never => {}
         CreateMode::IfMissing => drop(options.create(true)),

@@ -102,6 +102,9 @@ async fn handshake(
         address: address.to_owned(),
         reason,
     };
+    let conn = platform::secure_dialed(&*transport.env.network, conn, Some(peer))
+        .await
+        .map_err(|error| unreachable(error.to_string()))?;
     let channel = http2_over(&endpoint(kind), conn)
         .await
         .map_err(|error| unreachable(root_cause(&error)))?;

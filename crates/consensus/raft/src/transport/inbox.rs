@@ -100,6 +100,7 @@ impl RaftService for Inbox {
         let stream = InboundStream {
             transport: self.transport.clone(),
             from: 0,
+            caller: request.extensions().get().copied(),
             membership: MembershipStatus::Removed,
             admitted: None,
             out: Responder {
@@ -121,6 +122,8 @@ struct InboundStream {
     transport: Transport,
     /// The sender's node ID.
     from: u64,
+    /// What the sender proved in the TLS handshake. `None` on an in-process network.
+    caller: Option<platform::PeerIdentity>,
     membership: MembershipStatus,
     /// The sender's process, once it has passed the handshake.
     admitted: Option<AdmittedPeer>,
@@ -238,6 +241,16 @@ impl InboundStream {
             let detail = format!(
                 "node {} is not a member of the cluster (it was removed or never joined); stop \
                  it and rejoin with an empty data directory",
+                self.from
+            );
+            return refusal(pb::RefusedReason::NotAMember, detail);
+        }
+        if self
+            .caller
+            .is_some_and(|caller| caller.member != Some(self.from))
+        {
+            let detail = format!(
+                "the sender's certificate is not that of member {}; check both nodes' clocks",
                 self.from
             );
             return refusal(pb::RefusedReason::NotAMember, detail);

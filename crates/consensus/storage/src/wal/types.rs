@@ -227,7 +227,8 @@ impl WalOpenError {
     pub const MANUAL_REPLACEMENT_HELP: &str = "Keep the data directory, but do not start a node on it; the cluster continues with its \
      other voters. To replace the node, join a new one with a different name and an empty \
      directory: `antiphon join HOST:PORT --config NEWFILE --site SITE --node NEWNAME --data \
-     NEWDIR`, where HOST:PORT is the peer address of a healthy node. Then run `antiphon node \
+     NEWDIR --token TOKEN`, where HOST:PORT is the peer address of a healthy node and TOKEN is from \
+     `antiphon token join`. Then run `antiphon node \
      replace NAME --with NEWNAME` to transfer this node's voter roles to the new node ID";
     /// Operator instructions for making a node with damaged data replace itself automatically.
     pub const AUTO_REPLACEMENT_HELP: &str = "Alternatively, start this node once with `antiphon serve --set node.replace_damaged=true`, \

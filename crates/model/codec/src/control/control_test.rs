@@ -40,6 +40,10 @@ fn joins() -> impl Strategy<Value = Join> {
     )
         .prop_map(
             |(node, site, time_zone, peer, software_version, profile, machine)| Join {
+                credential: topology::command::NodeCredential {
+                    public_key: [7; 32],
+                    token_id: machine.into(),
+                },
                 request_id: request("j-1"),
                 node,
                 site: SiteDescriptor { site, time_zone },
@@ -154,6 +158,7 @@ fn commands() -> impl Strategy<Value = ControlCommand> {
     let members = || proptest::collection::btree_map(names(), any::<u64>().prop_map(NodeId), 0..4);
     prop_oneof![
         joins().prop_map(|join| ControlCommand::Bootstrap(BootstrapCluster {
+            credential: topology::command::NodeCredential::default(),
             cluster: ClusterId::new("6f1c2d3e-0000-4abc-8def-0123456789ab").expect("well formed"),
             cluster_name: join.software_version.clone(),
             profile: join.profile,

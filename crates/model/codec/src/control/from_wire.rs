@@ -11,8 +11,8 @@ use topology::SiteState;
 use topology::command::{
     AbandonCell, AnnounceNode, ApplyLayout, ApplyRoutingConfig, BootstrapCluster, ClusterId,
     ControlCommand, ControlEntry, CreateCell, DecommissionNode, Drain, DrainTarget,
-    ForceNewCluster, Join, LayoutChange, NodeAddresses, PlaceCell, RemoveNode, ReplaceSite, Resume,
-    SiteDescriptor, StageLayout, TimingProfile,
+    ForceNewCluster, Join, LayoutChange, NodeAddresses, NodeCredential, PlaceCell, RemoveNode,
+    ReplaceSite, Resume, SiteDescriptor, StageLayout, TimingProfile,
 };
 use topology::layout::Layout;
 use topology::rtt::SiteRtts;
@@ -176,6 +176,7 @@ fn site(stored: Option<&pb::SiteProfile>) -> DecodeResult<SiteDescriptor> {
 
 fn bootstrap(stored: &pb::Bootstrap) -> DecodeResult<BootstrapCluster> {
     Ok(BootstrapCluster {
+        credential: credential(stored.credential.as_ref())?,
         cluster: cluster(&stored.cluster)?,
         cluster_name: stored.cluster_name.clone(),
         profile: profile(stored.profile)?,
@@ -188,8 +189,18 @@ fn bootstrap(stored: &pb::Bootstrap) -> DecodeResult<BootstrapCluster> {
     })
 }
 
+pub(crate) fn credential(stored: Option<&pb::NodeCredential>) -> DecodeResult<NodeCredential> {
+    let stored = required(stored, "credential")?;
+    let public_key = stored.public_key[..].try_into().ok();
+    Ok(NodeCredential {
+        public_key: required(public_key, "credential.public_key")?,
+        token_id: stored.token_id,
+    })
+}
+
 fn join(stored: &pb::Join) -> DecodeResult<Join> {
     Ok(Join {
+        credential: credential(stored.credential.as_ref())?,
         request_id: request_id(stored.request_id.as_ref())?,
         node: name(&stored.node, "node")?,
         site: site(stored.site.as_ref())?,

@@ -9,8 +9,9 @@ use proto_internal::store::v1::{self as pb, control_entry::Command as Stored};
 use topology::SiteState;
 use topology::command::{
     AnnounceNode, ApplyLayout, ApplyRoutingConfig, BootstrapCluster, ControlCommand, ControlEntry,
-    CreateCell, DecommissionNode, Drain, DrainTarget, Join, LayoutChange, NodeAddresses, PlaceCell,
-    RemoveNode, ReplaceSite, Resume, SiteDescriptor, StageLayout, TimingProfile,
+    CreateCell, DecommissionNode, Drain, DrainTarget, Join, LayoutChange, NodeAddresses,
+    NodeCredential, PlaceCell, RemoveNode, ReplaceSite, Resume, SiteDescriptor, StageLayout,
+    TimingProfile,
 };
 use topology::layout::Layout;
 use topology::rtt::SiteRtts;
@@ -135,6 +136,7 @@ fn site(site: &SiteDescriptor) -> pb::SiteProfile {
 
 fn bootstrap(bootstrap: &BootstrapCluster) -> pb::Bootstrap {
     pb::Bootstrap {
+        credential: Some(credential(&bootstrap.credential)),
         cluster: bootstrap.cluster.to_string(),
         cluster_name: bootstrap.cluster_name.clone(),
         profile: profile(bootstrap.profile).into(),
@@ -147,8 +149,16 @@ fn bootstrap(bootstrap: &BootstrapCluster) -> pb::Bootstrap {
     }
 }
 
+pub(crate) fn credential(credential: &NodeCredential) -> pb::NodeCredential {
+    pb::NodeCredential {
+        public_key: credential.public_key.to_vec().into(),
+        token_id: credential.token_id,
+    }
+}
+
 fn join(join: &Join) -> pb::Join {
     pb::Join {
+        credential: Some(credential(&join.credential)),
         request_id: Some(request_id_to_wire(&join.request_id)),
         node: join.node.to_string(),
         site: Some(site(&join.site)),

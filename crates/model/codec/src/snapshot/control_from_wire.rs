@@ -26,7 +26,7 @@ use types::ids::{
 use super::CONTROL_FORMAT;
 use super::chunks::{ChunkReader, corrupt_snapshot};
 use crate::control::from_wire::{
-    addresses, cluster, layout, members, profile, site_rtts, site_state,
+    addresses, cluster, credential, layout, members, profile, site_rtts, site_state,
 };
 use crate::error::{CodecError, check_format};
 use crate::ids::{name, request_id, required};
@@ -168,6 +168,7 @@ fn node(stored: &pb::ControlNode) -> DecodeResult<NodeRecord> {
         software_version: stored.software_version.clone(),
         machine_version: MachineVersion(stored.machine_version),
         request_id,
+        credential: credential(stored.credential.as_ref())?,
         fingerprint: stored.fingerprint,
         joined_wall_ms: stored.joined_wall_ms,
         decommissioning: stored

@@ -15,7 +15,9 @@ use topology::{ControlOutcome, ControlState};
 use types::ids::{AgentId, CellId, NodeId};
 
 use super::CONTROL_FORMAT;
-use crate::control::to_wire::{addresses, layout, members, profile, site_rtts, site_state};
+use crate::control::to_wire::{
+    addresses, credential, layout, members, profile, site_rtts, site_state,
+};
 use crate::ids::request_id_to_wire;
 
 pub(super) type Record = pb::ControlRecord;
@@ -137,6 +139,7 @@ fn node(id: NodeId, node: &NodeRecord) -> pb::ControlNode {
         machine_version: node.machine_version.0,
         request_id: node.request_id.as_ref().map(request_id_to_wire),
         fingerprint: node.fingerprint,
+        credential: Some(credential(&node.credential)),
         joined_wall_ms: node.joined_wall_ms,
         decommissioning: node.decommissioning.as_ref().map(decommission_record),
         drained: node.drained.as_ref().map(drained),

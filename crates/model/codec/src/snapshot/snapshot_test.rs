@@ -279,6 +279,7 @@ fn found() -> ControlCommand {
         ..
     } = join("fra-n1", "fra");
     ControlCommand::Bootstrap(BootstrapCluster {
+        credential: topology::command::NodeCredential::default(),
         cluster: ClusterId::new("c-1").expect("well formed"),
         cluster_name: "demo".to_owned(),
         profile,
@@ -293,6 +294,7 @@ fn found() -> ControlCommand {
 
 fn join(node: &str, site: &str) -> Join {
     Join {
+        credential: topology::command::NodeCredential::default(),
         request_id: request(node),
         node: node.parse().expect("well formed"),
         site: SiteDescriptor {

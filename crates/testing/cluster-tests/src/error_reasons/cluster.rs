@@ -42,6 +42,8 @@ pub(super) async fn trigger_reasons() -> ObservedReasons {
     let mut nodes = ForwardServiceClient::new(channel);
     let joining = JoinRequest {
         request_id: "join-1".to_owned(),
+        public_key: vec![1; 32].into(),
+        token: node.join_token("fra"),
         node: "fra-n1".to_owned(),
         site: "fra".to_owned(),
         api_address: "127.0.0.1:1".to_owned(),

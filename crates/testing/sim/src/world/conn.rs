@@ -47,6 +47,10 @@ impl HostNet {
 
 #[async_trait]
 impl Network for HostNet {
+    fn is_in_process(&self) -> bool {
+        true
+    }
+
     async fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn Listener>> {
         let mut state = self.net.state.lock();
         let wanted = match addr.port() {

@@ -78,6 +78,7 @@ fn four_cells(cluster: &str) -> ControlStateMachine {
 
 fn node(site: &str) -> NodeRecord {
     NodeRecord {
+        credential: topology::command::NodeCredential::default(),
         name: name(&format!("{site}-n1")),
         site: name(site),
         addresses: NodeAddresses {

@@ -1,0 +1,52 @@
+//! Arguments of the commands for join tokens and the cluster key.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+
+use super::{ConnectionArgs, tools};
+
+#[derive(Debug, Args)]
+pub struct TokenArgs {
+    #[command(subcommand)]
+    pub command: TokenCommand,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum TokenCommand {
+    /// Create a token with which one node can join at one site.
+    ///
+    /// The token gives its holder the cluster's keys, so keep it secret until it is used.
+    Join(JoinTokenArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct JoinTokenArgs {
+    /// The site at which the node may join.
+    #[arg(long, value_name = "SITE")]
+    pub site: String,
+    /// How long the token is valid, at most 24h.
+    #[arg(long, default_value = "1h", value_parser = tools::parse_duration, value_name = "DURATION")]
+    pub ttl: Duration,
+    /// Use the keys in a member's data directory instead of calling the cluster. The node may be
+    /// running.
+    #[arg(long, value_name = "DIR")]
+    pub data: Option<PathBuf>,
+    #[command(flatten)]
+    pub conn: ConnectionArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct KeyArgs {
+    #[command(subcommand)]
+    pub command: KeyCommand,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum KeyCommand {
+    /// Replace the cluster key and the signing keys, and encrypt all secrets again.
+    ///
+    /// All sessions, visitor tokens and join tokens become invalid. Remove a stolen node first.
+    Rotate(ConnectionArgs),
+}

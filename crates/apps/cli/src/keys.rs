@@ -1,0 +1,75 @@
+//! `antiphon token join` and `antiphon key rotate`.
+
+use std::path::Path;
+
+use cluster_keys::v1::{CreateJoinTokenRequest, CreateJoinTokenResponse, RotateKeyRequest};
+use platform::real::Threads;
+use server::JoinTokens;
+
+use crate::args::{ConnectionArgs, JoinTokenArgs, OutputFormat};
+use crate::connection::CliConnection;
+use crate::error::{CliError, Exit};
+use crate::{date, json};
+
+/// Prints a join token. Only the token goes to standard output, so that a script can capture it.
+pub fn join_token(args: &JoinTokenArgs) -> Result<Exit, CliError> {
+    let request = CreateJoinTokenRequest {
+        site: args.site.clone(),
+        ttl_ms: u64::try_from(args.ttl.as_millis()).unwrap_or(u64::MAX),
+    };
+    match &args.data {
+        Some(dir) => print_token(args, &issue_from_directory(dir, &request)?),
+        None => crate::run_as_client(async {
+            let conn = CliConnection::from_args(&args.conn)?;
+            print_token(args, &conn.client.call(request).await?)
+        }),
+    }
+}
+
+fn issue_from_directory(
+    dir: &Path,
+    request: &CreateJoinTokenRequest,
+) -> Result<CreateJoinTokenResponse, CliError> {
+    let production = server::production(Threads::default())?;
+    let env = production.env();
+    let expires_wall_ms = cluster_keys::token_expiry(request, env.clock.now_ms())
+        .map_err(|refused| CliError::usage(refused.message))?;
+    let tokens = production.block_on(JoinTokens::load(&env, dir))?;
+    Ok(CreateJoinTokenResponse {
+        token: tokens.issue(&request.site, expires_wall_ms, &env.random),
+        expires_wall_ms,
+    })
+}
+
+fn print_token(args: &JoinTokenArgs, created: &CreateJoinTokenResponse) -> Result<Exit, CliError> {
+    if args.conn.output == OutputFormat::Json {
+        json::print("CreateJoinTokenResponse", created)?;
+        return Ok(Exit::Ok);
+    }
+    outln!("{}", created.token);
+    let expires = date::format_timestamp(created.expires_wall_ms);
+    eprintln!("the token admits one node, until {expires}");
+    eprintln!(
+        "next, on the new machine: antiphon join HOST:PORT --site {} --token TOKEN",
+        args.site
+    );
+    Ok(Exit::Ok)
+}
+
+/// Replaces the cluster key.
+pub async fn rotate(args: &ConnectionArgs) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(args)?;
+    let request_id = conn.client.request_id();
+    let rotated = conn.client.call(RotateKeyRequest { request_id }).await?;
+    if conn.output == OutputFormat::Json {
+        json::print("RotateKeyResponse", &rotated)?;
+        return Ok(Exit::Ok);
+    }
+    outln!("cluster key {} is active", rotated.key_id);
+    if !rotated.pending_nodes.is_empty() {
+        let nodes = rotated.pending_nodes.join(", ");
+        outln!("these nodes will fetch it when they return: {nodes}");
+    }
+    eprintln!("all sessions have ended; sign in again with antiphon login");
+    Ok(Exit::Ok)
+}

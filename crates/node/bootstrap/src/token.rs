@@ -1,0 +1,161 @@
+//! Join tokens: signed, expiring permissions for one node to join at one site.
+//!
+//! A token also holds the fingerprint of the cluster's CA, by which the joining node recognizes the
+//! cluster. Issuing a token writes nothing. The control state records its ID with the node that
+//! used it, so it works only once.
+//!
+//! ```text
+//! "antjoin1_" base64url(CA fingerprint, ID, expiry, site, HMAC-SHA-256 of all that)
+//! ```
+
+use std::io;
+use std::path::Path;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use keyring::Keyring;
+use platform::{Env, Random};
+use ring::hmac;
+use tls::Fingerprint;
+
+use crate::certificates::load_authority;
+
+/// The start of every token, which includes the version of the format.
+const PREFIX: &str = "antjoin1_";
+/// Maximum length of a token in bytes.
+const TOKEN_BYTES_MAX: usize = 512;
+
+/// The reason why a join token is refused.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum TokenError {
+    /// No token was given.
+    #[error("joining a cluster requires a join token")]
+    Missing,
+    /// The text is not a join token.
+    #[error("the join token is malformed; check that it was copied completely")]
+    Malformed,
+    /// The signature does not match.
+    #[error("the join token is from another cluster, or from before the last key rotation")]
+    Forged,
+    /// The token's lifetime is over.
+    #[error("the join token has expired")]
+    Expired,
+    /// The token is for another site, which is given.
+    #[error("the join token is for site {0}")]
+    OtherSite(String),
+}
+
+/// A decoded token whose signature has not been checked.
+pub(crate) struct JoinToken {
+    pub(crate) authority: Fingerprint,
+    id: u64,
+    expires_wall_ms: u64,
+    site: String,
+    signed: Vec<u8>,
+    signature: [u8; 32],
+}
+
+impl JoinToken {
+    pub(crate) fn parse(text: &str) -> Result<Self, TokenError> {
+        match text.trim() {
+            "" => Err(TokenError::Missing),
+            text if text.len() > TOKEN_BYTES_MAX => Err(TokenError::Malformed),
+            text => Self::decode(text).ok_or(TokenError::Malformed),
+        }
+    }
+
+    fn decode(text: &str) -> Option<Self> {
+        let bytes = URL_SAFE_NO_PAD.decode(text.strip_prefix(PREFIX)?).ok()?;
+        let (signed, signature) = bytes.split_last_chunk::<32>()?;
+        let (authority, rest) = signed.split_first_chunk::<32>()?;
+        let (id, rest) = rest.split_first_chunk::<8>()?;
+        let (expires, site) = rest.split_first_chunk::<8>()?;
+        Some(Self {
+            authority: *authority,
+            id: u64::from_be_bytes(*id),
+            expires_wall_ms: u64::from_be_bytes(*expires),
+            site: String::from_utf8(site.to_vec()).ok()?,
+            signed: signed.to_vec(),
+            signature: *signature,
+        })
+    }
+}
+
+/// Issues and verifies the join tokens of a cluster. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct JoinTokens {
+    pub(crate) keyring: Keyring,
+    pub(crate) authority: Fingerprint,
+}
+
+impl JoinTokens {
+    /// Reads the keys from a member's data directory. The node may be running.
+    ///
+    /// # Errors
+    /// Fails if a key file is missing, unreadable or corrupt.
+    pub async fn load(env: &Env, dir: &Path) -> io::Result<Self> {
+        let (keyring, authority) = load_authority(env, dir).await?;
+        let authority = authority.fingerprint();
+        Ok(Self { keyring, authority })
+    }
+
+    /// Creates a token with which one node can join at `site` until `expires_wall_ms`.
+    pub fn issue(&self, site: &str, expires_wall_ms: u64, random: &Random) -> String {
+        let mut bytes = self.authority.to_vec();
+        // The ID 0 stands for a join without a token.
+        bytes.extend(random.next_u64().max(1).to_be_bytes());
+        bytes.extend(expires_wall_ms.to_be_bytes());
+        bytes.extend(site.as_bytes());
+        let signature = hmac::sign(&self.key(), &bytes);
+        bytes.extend(signature.as_ref());
+        format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(bytes))
+    }
+
+    /// Checks a token for a join at `site` and returns its ID. The control group checks that it is
+    /// unused.
+    pub(crate) fn verify(&self, text: &str, site: &str, now_ms: u64) -> Result<u64, TokenError> {
+        let token = JoinToken::parse(text)?;
+        hmac::verify(&self.key(), &token.signed, &token.signature)
+            .map_err(|_| TokenError::Forged)?;
+        if now_ms >= token.expires_wall_ms {
+            return Err(TokenError::Expired);
+        }
+        if token.site != site {
+            return Err(TokenError::OtherSite(token.site));
+        }
+        Ok(token.id)
+    }
+
+    /// Returns the signing key. It depends on the CA, so a recovery invalidates all tokens.
+    fn key(&self) -> hmac::Key {
+        let purpose = format!("join tokens {}", URL_SAFE_NO_PAD.encode(self.authority));
+        hmac::Key::new(hmac::HMAC_SHA256, &self.keyring.derive_active(&purpose).1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn tokens(random: &Random) -> JoinTokens {
+        JoinTokens {
+            keyring: Keyring::generate(random),
+            authority: [7; 32],
+        }
+    }
+
+    #[test]
+    fn token_is_valid_only_for_its_site_cluster_and_lifetime() {
+        let random = Random::from_seed(1);
+        let (ours, theirs) = (tokens(&random), tokens(&random));
+        let token = ours.issue("fra", 100, &random);
+        assert!(ours.verify(&token, "fra", 99).is_ok());
+        assert_eq!(ours.verify(&token, "fra", 100), Err(TokenError::Expired));
+        let other_site = TokenError::OtherSite("fra".to_owned());
+        assert_eq!(ours.verify(&token, "iad", 0), Err(other_site));
+        assert_eq!(theirs.verify(&token, "fra", 0), Err(TokenError::Forged));
+        for length in 0..token.len() {
+            assert!(ours.verify(&token[..length], "fra", 0).is_err());
+        }
+    }
+}

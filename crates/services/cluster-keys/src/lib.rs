@@ -1,0 +1,105 @@
+//! The key service: join tokens and the rotation of the cluster key.
+//!
+//! The node provides its key files and its connections to the other members as a [`KeyHost`].
+
+mod rotation;
+
+use std::io;
+use std::sync::Arc;
+
+use keyring::{Key, KeyId};
+use proto_api::v1::Refusal;
+use requests::methods::Handlers;
+use requests::{errors, validate};
+use service_kit::{Registry, ServiceContext};
+
+pub use rotation::active_key;
+
+/// The service's public API.
+#[allow(missing_docs, clippy::all, reason = "generated code")]
+pub mod v1 {
+    include!(concat!(env!("OUT_DIR"), "/antiphon.keys.v1.rs"));
+}
+
+/// The default lifetime of a join token, in milliseconds.
+const TOKEN_TTL_MS: u64 = 3_600_000;
+/// The longest lifetime of a join token, in milliseconds.
+const TOKEN_TTL_MS_MAX: u64 = 24 * TOKEN_TTL_MS;
+
+/// A member of the cluster.
+#[derive(Debug, Clone)]
+pub struct Member {
+    /// The node's ID.
+    pub id: u64,
+    /// The node's name.
+    pub name: String,
+    /// True if the node is being removed.
+    pub is_leaving: bool,
+}
+
+/// The node's keys, and its connections to the other members.
+#[async_trait::async_trait]
+pub trait KeyHost: Send + Sync + 'static {
+    /// Creates a join token for `site`.
+    fn join_token(&self, site: &str, expires_wall_ms: u64) -> String;
+
+    /// Returns the cluster's members, including this node.
+    fn members(&self) -> Vec<Member>;
+
+    /// Makes a member store a key durably. Returns false if it does not confirm that in time.
+    async fn send(&self, node: u64, id: KeyId, key: Key) -> bool;
+
+    /// Durably activates a key on this node. Fetches it from a member first, if necessary.
+    async fn activate(&self, id: KeyId) -> io::Result<()>;
+}
+
+#[derive(Clone)]
+struct KeyService {
+    context: ServiceContext,
+    host: Arc<dyn KeyHost>,
+}
+
+/// Adds the service to a node, and starts the task that follows key rotations.
+pub fn register(context: &ServiceContext, registry: &mut Registry, host: Arc<dyn KeyHost>) {
+    let service = KeyService {
+        context: context.clone(),
+        host,
+    };
+    let (follower, stop) = (service.clone(), context.stop.clone());
+    let following = async move {
+        stop.run_until_cancelled(follower.follow_rotations()).await;
+    };
+    context.env.edge.spawn("key rotation", following).detach();
+    registry.methods.add_schema(&v1::SCHEMA);
+    registry
+        .methods
+        .add_local(Handlers::new(&[declare]), service);
+}
+
+fn declare(handlers: &mut Handlers<KeyService>) {
+    handlers.add::<v1::CreateJoinTokenRequest>(|service, request, _| {
+        Box::pin(async move {
+            let expires_wall_ms = token_expiry(request, service.context.env.clock.now_ms())?;
+            Ok(v1::CreateJoinTokenResponse {
+                token: service.host.join_token(&request.site, expires_wall_ms),
+                expires_wall_ms,
+            })
+        })
+    });
+    handlers.add::<v1::RotateKeyRequest>(|service, request, call| {
+        Box::pin(service.rotate(request, call))
+    });
+}
+
+/// Validates a request for a join token, and returns when the token expires, in Unix milliseconds.
+///
+/// # Errors
+/// Returns `FIELD_INVALID` if the site is not a valid name or the lifetime exceeds 24 hours.
+pub fn token_expiry(request: &v1::CreateJoinTokenRequest, now_ms: u64) -> Result<u64, Refusal> {
+    validate::name("site", &request.site)?;
+    match request.ttl_ms {
+        0 => Ok(now_ms + TOKEN_TTL_MS),
+        ttl_ms @ 1..=TOKEN_TTL_MS_MAX => Ok(now_ms + ttl_ms),
+        _ => Err(errors::field_invalid("ttl_ms", "must be at most 24 hours")),
+    }
+}

@@ -1,0 +1,218 @@
+//! Rotation of the cluster key.
+//!
+//! A rotation reserves a key ID, sends a new key to the members, and records the ID as active once a
+//! majority has stored it. Every node follows that record. The log holds only IDs, never a key, and
+//! the reservation keeps concurrent rotations from giving one ID to two keys.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use keyring::{Key, KeyId, Keyring};
+use proto_api::v1::{ErrorReason, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{RefusalExt as _, internal, refusal};
+use service_kit::{CONTROL_GROUP, Entity, SealedValue, Store, Stored, Transaction};
+
+use crate::KeyService;
+use crate::v1::{RotateKeyRequest, RotateKeyResponse};
+
+/// The ID of the only [`KeyState`] record.
+const STATE_ID: &str = "cluster";
+/// Delay before a node tries again to fetch the active key.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// The size at which a transaction of re-encrypted values is committed, in bytes.
+const BATCH_BYTES: u64 = 256 * 1024;
+/// Maximum number of attempts to re-encrypt values that others keep changing.
+const ATTEMPTS_MAX: usize = 8;
+
+/// The replicated state of key rotation. It does not exist before the first rotation.
+#[derive(Clone, PartialEq, prost::Message)]
+struct KeyState {
+    /// The ID of the key that every node must use, or 0 for the cluster's first key.
+    #[prost(uint32, tag = "1")]
+    active: u32,
+    /// The highest ID that any rotation has taken.
+    #[prost(uint32, tag = "2")]
+    reserved: u32,
+}
+
+impl Entity for KeyState {
+    const KIND: &'static str = "key_state";
+    const RESERVED: bool = true;
+
+    fn id(&self) -> String {
+        STATE_ID.to_owned()
+    }
+}
+
+/// Returns the ID that the last rotation activated, or 0 if there was none.
+///
+/// # Errors
+/// Fails if the control group has no leader.
+pub async fn active_key(store: &Store) -> Result<KeyId, Refusal> {
+    let state = store.get::<KeyState>(CONTROL_GROUP, STATE_ID).await?;
+    Ok(state.map_or(0, |state| state.value.active))
+}
+
+impl KeyService {
+    pub(crate) async fn rotate(
+        &self,
+        request: &RotateKeyRequest,
+        call: &ForwardCall,
+    ) -> Result<RotateKeyResponse, Refusal> {
+        let target = (CONTROL_GROUP, request.request_id.as_str());
+        let response = self
+            .context
+            .store
+            .write(call, target, || self.distribute())
+            .await?;
+        let activated = self.host.activate(response.key_id).await;
+        activated.map_err(|error| internal(format!("cannot activate the new key: {error}")))?;
+        self.reseal().await?;
+        Ok(response)
+    }
+
+    /// Sends a new key to the members, and returns the transaction that activates it.
+    async fn distribute(&self) -> Result<(Transaction, RotateKeyResponse), Refusal> {
+        let members = self.host.members();
+        if let Some(leaving) = members.iter().find(|member| member.is_leaving) {
+            let message = format!(
+                "node {} is being removed and would receive the new key; wait until it is gone",
+                leaving.name
+            );
+            return Err(refusal(ErrorReason::ClusterDegraded, message));
+        }
+        let reservation = self.reserve().await?;
+        let (key_id, mut key) = (reservation.value.reserved, Key::default());
+        self.context.env.random.fill(&mut key);
+        let sends = members
+            .iter()
+            .map(|member| self.host.send(member.id, key_id, key));
+        let stored = join_all(sends).await;
+        let pending = members
+            .iter()
+            .zip(stored)
+            .filter(|(_, is_stored)| !is_stored);
+        let pending_nodes: Vec<String> = pending.map(|(member, _)| member.name.clone()).collect();
+        if pending_nodes.len() * 2 >= members.len() {
+            let message = format!(
+                "a majority of the nodes must store the new key, but these did not: {}",
+                pending_nodes.join(", ")
+            );
+            return Err(refusal(ErrorReason::ClusterDegraded, message));
+        }
+        let activated = KeyState {
+            active: key_id,
+            reserved: key_id,
+        };
+        let mut transaction = Transaction::default();
+        transaction.update(&reservation, &activated);
+        Ok((
+            transaction,
+            RotateKeyResponse {
+                key_id,
+                pending_nodes,
+            },
+        ))
+    }
+
+    /// Takes the next key ID, and returns the state that records it.
+    async fn reserve(&self) -> Result<Stored<KeyState>, Refusal> {
+        let store = &self.context.store;
+        let before = store.get::<KeyState>(CONTROL_GROUP, STATE_ID).await?;
+        let mut state = before
+            .as_ref()
+            .map(|read| read.value.clone())
+            .unwrap_or_default();
+        state.reserved = state.reserved.max(self.context.keyring.active()) + 1;
+        let mut transaction = Transaction::default();
+        match &before {
+            Some(read) => transaction.update(read, &state),
+            None => transaction.create(&state),
+        };
+        store
+            .commit(CONTROL_GROUP, transaction)
+            .await?
+            .ok_or_else(conflict)?;
+        let after = store.get::<KeyState>(CONTROL_GROUP, STATE_ID).await?;
+        after
+            .filter(|after| after.value == state)
+            .ok_or_else(conflict)
+    }
+
+    /// Encrypts every value that an older key encrypted with the active key.
+    async fn reseal(&self) -> Result<(), Refusal> {
+        let (store, keyring) = (&self.context.store, &self.context.keyring);
+        let is_current = |state: &Stored<KeyState>| state.value.active >= keyring.active();
+        for _ in 0..ATTEMPTS_MAX {
+            // A replica that has applied the rotation has all values from before it.
+            let local = store.local_control();
+            if local
+                .get::<KeyState>(STATE_ID)?
+                .is_some_and(|state| is_current(&state))
+                && self.reseal_values(&local.all::<SealedValue>()?).await?
+            {
+                return Ok(());
+            }
+            tokio::time::sleep(RETRY_DELAY / 2).await;
+        }
+        let message = "the new key is active, but some secrets still use the old one; rotate again";
+        Err(refusal(ErrorReason::OutcomeUnknown, message))
+    }
+
+    /// Encrypts the outdated ones of `values` again. Returns false if one changed in the meantime.
+    async fn reseal_values(&self, values: &[Stored<SealedValue>]) -> Result<bool, Refusal> {
+        let (context, mut batch) = (&self.context, Transaction::default());
+        let active = Some(context.keyring.active());
+        for (at, read) in values.iter().enumerate() {
+            if Keyring::sealed_by(&read.value.ciphertext) < active {
+                match context.vault.open(&read.value) {
+                    Ok(plaintext) => {
+                        let mut sealed = context.vault.seal(&read.value.name, &plaintext);
+                        sealed.updated_wall_ms = read.value.updated_wall_ms;
+                        batch.update(read, &sealed).use_reserve();
+                    }
+                    Err(refused) => tracing::warn!(reason = refused.message, "skipping a secret"),
+                }
+            }
+            let is_due = batch.bytes() >= BATCH_BYTES || at % 128 == 127 || at + 1 == values.len();
+            if is_due && !batch.is_empty() {
+                let committed = context
+                    .store
+                    .commit(CONTROL_GROUP, std::mem::take(&mut batch));
+                if committed.await?.is_none() {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    /// Activates on this node each key that the control group records as active.
+    pub(crate) async fn follow_rotations(&self) {
+        let (store, keyring) = (&self.context.store, &self.context.keyring);
+        let Some(replica) = store.replica(CONTROL_GROUP) else {
+            return;
+        };
+        let (mut revisions, mut has_warned) = (replica.revisions(), false);
+        loop {
+            let state = store.local_control().get::<KeyState>(STATE_ID);
+            let key_id = state.ok().flatten().map_or(0, |state| state.value.active);
+            if key_id <= keyring.active() {
+                has_warned = false;
+                if revisions.changed().await.is_err() {
+                    return;
+                }
+            } else if let Err(error) = self.host.activate(key_id).await {
+                if !std::mem::replace(&mut has_warned, true) {
+                    tracing::warn!(key_id, %error, "cannot activate the new cluster key; retrying");
+                }
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
+        }
+    }
+}
+
+fn conflict() -> Refusal {
+    refusal(ErrorReason::Conflict, "another key rotation is in progress").retry(1_000)
+}

@@ -1,0 +1,138 @@
+//! Tests of join tokens, key rotation and TLS between nodes.
+
+use std::io;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_keys::v1::{CreateJoinTokenRequest, RotateKeyRequest};
+use config::Config;
+use grpc::raft::v1::forward_service_client::ForwardServiceClient;
+use platform::{BoxConn, Env, Listener, Network, memory};
+use proto_internal::raft::v1::DiscoverRequest;
+use server::dev::{DevCluster, DevOptions, config};
+use server::run;
+use tls::GuestTls;
+use tokio::time::{interval, sleep, timeout};
+
+use crate::conversations::{WAIT, client_of, formed_with};
+use crate::recover::start_and_wait_ready;
+
+/// An in-memory network on which nodes use TLS, as on real sockets.
+struct Untrusted(Arc<dyn Network>);
+
+#[async_trait::async_trait]
+impl Network for Untrusted {
+    async fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn Listener>> {
+        self.0.listen(addr).await
+    }
+
+    async fn dial(&self, addr: &str) -> io::Result<BoxConn> {
+        self.0.dial(addr).await
+    }
+}
+
+fn options() -> DevOptions {
+    DevOptions {
+        port: 0,
+        data: Some(PathBuf::from("/cluster")),
+        ..DevOptions::default()
+    }
+}
+
+async fn cluster_with_tls(seed: u64) -> (Env, DevCluster) {
+    let mut env = memory::env(seed);
+    env.network = Arc::new(Untrusted(env.network.clone()));
+    let dev = formed_with(&env, options()).await;
+    (env, dev)
+}
+
+/// Returns the configuration of a new node at the first site.
+fn newcomer(dev: &DevCluster, name: &str, token: &str) -> Config {
+    let mut config = config(&options(), 0);
+    config.node.name = name.to_owned();
+    config.node.data_dir = format!("/cluster/{name}");
+    config.cluster.join = vec![dev.nodes()[1].addresses().peer.to_string()];
+    config.cluster.join_token = token.to_owned();
+    config
+}
+
+async fn assert_refused(env: &Env, config: Config, expected: &str) {
+    let error = run(config, env.clone()).await.map(drop).unwrap_err();
+    assert!(error.to_string().contains(expected), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn join_token_admits_one_node_at_its_site_until_it_expires() {
+    let (env, dev) = cluster_with_tls(1).await;
+    let client = client_of(&env, &dev.api_addresses());
+    let create = async |site: &str, ttl_ms| {
+        let site = site.to_owned();
+        let created = client.call(CreateJoinTokenRequest { site, ttl_ms }).await;
+        created.unwrap().token
+    };
+    let (brief, elsewhere) = (create("sha", 1_000).await, create("fra", 0).await);
+    let token = create("sha", 0).await;
+    sleep(Duration::from_secs(1)).await;
+    for (token, expected) in [
+        ("", "requires"),
+        ("x", "malformed"),
+        (&*brief, "expired"),
+        (&*elsewhere, "site fra"),
+    ] {
+        assert_refused(&env, newcomer(&dev, "refused", token), expected).await;
+    }
+    let joined = start_and_wait_ready(&env, newcomer(&dev, "sha-n2", &token))
+        .await
+        .unwrap();
+    assert_refused(&env, newcomer(&dev, "sha-n3", &token), "already used").await;
+    assert_eq!(joined.control().latest().member_nodes().count(), 4);
+    joined.kill().await;
+    dev.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn caller_without_a_member_key_cannot_discover_peers() {
+    let (env, dev) = cluster_with_tls(2).await;
+    let node = &dev.nodes()[0];
+    let network = tls::secure(&env.network, Arc::new(GuestTls::anonymous().unwrap()));
+    let channel = forward::link::channel(network, node.addresses().peer.to_string()).await;
+    let request = DiscoverRequest {
+        cluster_id: node.identity().cluster_id.clone(),
+        peer_address: String::new(),
+    };
+    let refused = ForwardServiceClient::new(channel.unwrap())
+        .discover(request)
+        .await;
+    assert_eq!(refused.unwrap_err().code(), tonic::Code::PermissionDenied);
+    dev.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn rotation_invalidates_join_tokens_and_reaches_a_node_that_was_down() {
+    let (env, dev) = cluster_with_tls(3).await;
+    let old_token = dev.nodes()[0].join_token("sha");
+    dev.nodes()[2].shutdown().await;
+    let client = client_of(&env, &dev.api_addresses()[..2]);
+    let request_id = client.request_id();
+    let rotated = client.call(RotateKeyRequest { request_id }).await.unwrap();
+    assert_eq!(rotated.pending_nodes, ["iad-n1"]);
+
+    let returned = start_and_wait_ready(&env, config(&options(), 2))
+        .await
+        .unwrap();
+    let has_new_key = async {
+        let mut poll = interval(Duration::from_millis(100));
+        let load = || bootstrap::cluster_key::load(&env, Path::new("/cluster/iad"));
+        while load().await.unwrap().active() != rotated.key_id {
+            poll.tick().await;
+        }
+    };
+    timeout(WAIT, has_new_key)
+        .await
+        .expect("the node must fetch the key");
+    assert_refused(&env, newcomer(&dev, "sha-n2", &old_token), "key rotation").await;
+    returned.kill().await;
+    dev.shutdown().await;
+}
