@@ -12,6 +12,7 @@ mod replay;
 mod routing;
 mod supervisor;
 mod tools;
+mod webhook;
 
 use std::path::PathBuf;
 
@@ -39,6 +40,7 @@ pub use tools::{
     CompletionArgs, ConfigArgs, ConfigCommand, HistoricalReportArgs, LogArgs, LogCommand, ManArgs,
     ReportByArg, ReportOutput, SupportBundleArgs, WhatifArgs,
 };
+pub use webhook::{EventArgs, EventCommand, WebhookAddArgs, WebhookArgs, WebhookCommand};
 
 use crate::contexts::Token;
 
@@ -131,6 +133,10 @@ pub enum Command {
     Cell(CellArgs),
     /// Replay recorded conversations through a cluster and verify the stored transcripts.
     Replay(ReplayArgs),
+    /// Manage the webhooks that send business events to other systems.
+    Webhook(WebhookArgs),
+    /// Follow business events, such as conversations that open and close.
+    Event(EventArgs),
     /// Show, validate and reload node configuration.
     Config(ConfigArgs),
     /// Show or change the log level of a running node.
@@ -573,7 +579,7 @@ mod tests {
             .map(clap::Command::get_name)
             .collect();
         let expected = "dev init serve join recover status verify preflight routing intents queue agent shift \
-         conversation site node spool layout drill cell replay config log whatif report \
+         conversation site node spool layout drill cell replay webhook event config log whatif report \
          support-bundle completion man version";
         assert_eq!(names.join(" "), expected);
     }

@@ -18,6 +18,7 @@ mod date;
 mod drain;
 mod drill;
 mod error;
+mod event;
 mod intents;
 mod json;
 mod keys;
@@ -44,6 +45,7 @@ mod support_bundle;
 mod table;
 mod terminal;
 mod verify;
+mod webhook;
 mod whatif;
 mod wrong_port;
 
@@ -172,6 +174,8 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
         Command::Drill(args) => drill::run(args, terminal).await,
         Command::Cell(args) => cell::run(args, terminal).await,
         Command::Replay(args) => replay::run(args, terminal).await,
+        Command::Webhook(args) => webhook::run(args, terminal).await,
+        Command::Event(args) => event::run(args).await,
         Command::Log(args) => log::run(args).await,
         Command::Report(args) => report::run(args).await,
         Command::SupportBundle(args) => support_bundle::run(args).await,

@@ -1,8 +1,48 @@
-//! The webhooks service.
+//! Webhooks, and the API for reading business events.
+//!
+//! Endpoints are records in the control group. On each group's leader, a worker turns the group's
+//! events into delivery records, and a timer sends them as CloudEvents with a Standard Webhooks
+//! signature. A delivery is deleted only after its endpoint has accepted it, so a failover can repeat
+//! a request but cannot lose one.
+//!
+//! | Module | Contents |
+//! | --- | --- |
+//! | `model` | The records, the limits and the retry schedule. |
+//! | `event` | Event types, filters and the CloudEvents format. |
+//! | `handlers`, `feed` | `WebhookService` and `EventService`. |
+//! | `worker`, `timers` | Creating, sending and cleaning up deliveries. |
+//! | `sender`, `guard` | Signed HTTP requests, and the addresses that they may go to. |
+//!
+//! Invariant: a URL can contain a secret, so it is stored encrypted and appears in no log, error or
+//! response. Only its origin does.
+
+mod event;
+mod feed;
+#[cfg(test)]
+mod feed_test;
+mod guard;
+mod handlers;
+mod metrics;
+mod model;
+mod sender;
+#[cfg(test)]
+mod service_test;
+mod timers;
+mod worker;
 
 use std::io;
+use std::sync::Arc;
 
+use requests::methods::Handlers;
 use service_kit::{Registry, ServiceContext};
+
+pub use event::cloud_event;
+pub use metrics::METRICS;
+
+use crate::guard::Guard;
+use crate::handlers::Service;
+use crate::metrics::Metrics;
+use crate::sender::{HttpSender, Sender};
 
 /// The service's public API.
 #[allow(missing_docs, clippy::all, reason = "generated code")]
@@ -10,7 +50,42 @@ pub mod v1 {
     include!(concat!(env!("OUT_DIR"), "/antiphon.webhooks.v1.rs"));
 }
 
+#[allow(clippy::all, reason = "generated code")]
+mod stored {
+    include!(concat!(env!("OUT_DIR"), "/antiphon.webhooks.store.v1.rs"));
+}
+
 /// Adds the service to a node.
-pub async fn register(_context: &ServiceContext, _registry: &mut Registry) -> io::Result<()> {
-    todo!()
+///
+/// # Errors
+/// Fails if `webhooks.allowed_networks` is malformed, or if `webhooks.ca_file` cannot be read.
+pub async fn register(context: &ServiceContext, registry: &mut Registry) -> io::Result<()> {
+    let config = context.config.borrow().webhooks.clone();
+    let guard = Guard::new(context.env.network.clone(), &config.allowed_networks)?;
+    let sender = HttpSender::new(context.env.clone(), guard.clone(), config.ca_file).await?;
+    register_with(context, registry, guard, Arc::new(sender));
+    Ok(())
+}
+
+fn register_with(
+    context: &ServiceContext,
+    registry: &mut Registry,
+    guard: Guard,
+    sender: Arc<dyn Sender>,
+) {
+    let metrics = Metrics::new(&registry.metrics);
+    let dispatcher = worker::Dispatcher::new(context.clone(), metrics.clone());
+    registry.workers.push(Arc::new(dispatcher));
+    registry.timers.push(Arc::new(timers::DeliveryTimer {
+        context: context.clone(),
+        sender: sender.clone(),
+        metrics,
+    }));
+    let cleanup = timers::CleanupTimer(context.clone());
+    registry.timers.push(Arc::new(cleanup));
+    let methods = &mut registry.methods;
+    methods.add_schema(&v1::SCHEMA);
+    let service = Service::new(context.clone(), guard, sender);
+    methods.add_local(Handlers::new(&[handlers::declare]), service);
+    methods.add_local(Handlers::new(&[feed::declare]), context.clone());
 }

@@ -51,3 +51,4 @@ mod trace_export;
 mod upgrade;
 mod verification;
 mod visitors;
+mod webhook_delivery;

@@ -107,6 +107,10 @@ impl Network for DelayedNetwork {
         Ok(listener)
     }
 
+    async fn resolve(&self, addr: &str) -> io::Result<Vec<String>> {
+        self.inner.resolve(addr).await
+    }
+
     async fn dial(&self, addr: &str) -> io::Result<BoxConn> {
         let port = addr
             .rsplit(':')

@@ -1,0 +1,157 @@
+//! Event types, type filters, event IDs and the CloudEvents format.
+
+use std::collections::BTreeMap;
+
+use proto_api::v1::Refusal;
+use requests::errors::field_invalid;
+use serde_json::{Value, json};
+use service_kit::FeedEvent;
+
+use crate::v1;
+
+/// The event for every message. Cells append it only while a webhook asks for it by name.
+pub(crate) const MESSAGE_CREATED: &str = "message.created";
+/// The types that a filter can select.
+const TYPES: &[&str] = &[
+    "agent.status_changed",
+    "conversation.abandoned",
+    "conversation.assigned",
+    "conversation.closed",
+    "conversation.opened",
+    "conversation.rated",
+    "conversation.transferred",
+    MESSAGE_CREATED,
+];
+const FILTERS_MAX: usize = 32;
+
+/// Checks that every filter selects at least one known type, so that a typo is not silently ignored.
+pub(crate) fn validate_filters(filters: &[String]) -> Result<(), Refusal> {
+    if filters.len() > FILTERS_MAX {
+        let problem = format!("has more than {FILTERS_MAX} entries");
+        return Err(field_invalid("event_types", problem));
+    }
+    let is_known = |filter: &String| TYPES.iter().any(|kind| matches(filter, kind));
+    if filters.iter().all(is_known) {
+        return Ok(());
+    }
+    let problem = format!(
+        "contains an unknown type; use a family such as conversation.*, or one of {}",
+        TYPES.join(", ")
+    );
+    Err(field_invalid("event_types", problem))
+}
+
+/// Returns true if the filters select this type. No filters select all but [`MESSAGE_CREATED`].
+pub(crate) fn selects(filters: &[String], kind: &str) -> bool {
+    match filters {
+        [] => kind != MESSAGE_CREATED,
+        filters => filters.iter().any(|filter| matches(filter, kind)),
+    }
+}
+
+fn matches(filter: &str, kind: &str) -> bool {
+    match filter.strip_suffix(".*") {
+        Some(family) => kind.split('.').next() == Some(family),
+        None => filter == kind,
+    }
+}
+
+/// Returns the CloudEvents `source` of a cluster.
+pub(crate) fn source(cluster_id: &str) -> String {
+    format!("/antiphon/{cluster_id}")
+}
+
+/// Converts an event of a group's feed.
+///
+/// The ID contains the time, which sorts deliveries and keeps IDs unique when a disaster recovery
+/// makes a group reuse sequence numbers.
+pub(crate) fn to_api(cluster_id: &str, group: u32, entry: &FeedEvent) -> v1::Event {
+    v1::Event {
+        id: format!("evt_{:013}_{group}_{}", entry.wall_ms, entry.sequence),
+        source: source(cluster_id),
+        r#type: entry.event.kind.clone(),
+        subject: entry.event.subject.clone(),
+        wall_ms: entry.wall_ms,
+        principal: entry.event.principal.clone(),
+        data: entry.event.data.iter().cloned().collect(),
+    }
+}
+
+/// Returns the group that an event ID names, or `None` if the ID is malformed.
+pub(crate) fn group_of(event_id: &str) -> Option<u32> {
+    let numbers = event_id.strip_prefix("evt_")?.split('_');
+    let numbers: Option<Vec<u64>> = numbers.map(|number| number.parse().ok()).collect();
+    match numbers?[..] {
+        [_, group, _] if event_id.len() <= 64 => group.try_into().ok(),
+        _ => None,
+    }
+}
+
+/// Formats an event in the JSON format of CloudEvents 1.0, as webhooks receive it.
+pub fn cloud_event(event: &v1::Event) -> Value {
+    let wall_ms = i64::try_from(event.wall_ms).unwrap_or_default();
+    let time = jiff::Timestamp::from_millisecond(wall_ms).unwrap_or_default();
+    let mut cloud_event = json!({
+        "specversion": "1.0",
+        "id": event.id,
+        "source": event.source,
+        "type": event.r#type,
+        "time": format!("{time:.3}"),
+        "datacontenttype": "application/json",
+        "data": event.data.iter().collect::<BTreeMap<_, _>>(),
+    });
+    // CloudEvents forbids an empty subject.
+    for (name, value) in [("subject", &event.subject), ("principal", &event.principal)] {
+        if !value.is_empty() {
+            cloud_event[name] = json!(value);
+        }
+    }
+    cloud_event
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn message_events_are_selected_only_by_name() {
+        assert!(selects(&[], "conversation.opened") && !selects(&[], MESSAGE_CREATED));
+        assert!(selects(&["message.*".into()], MESSAGE_CREATED));
+        assert!(!selects(&["message.*".into()], "conversation.opened"));
+    }
+
+    #[test]
+    fn filter_that_selects_nothing_is_refused() {
+        for filter in ["", "*", ".*", "conversation", "conv.*", "conversation.open"] {
+            assert!(validate_filters(&[filter.into()]).is_err(), "{filter}");
+        }
+        assert!(validate_filters(&["agent.*".into(), "conversation.rated".into()]).is_ok());
+    }
+
+    #[test]
+    fn event_is_formatted_as_a_cloud_event() {
+        let entry = FeedEvent {
+            sequence: 7,
+            wall_ms: 1_797_669_005_000,
+            event: service_kit::Event {
+                kind: "conversation.opened".into(),
+                subject: "c2-1".into(),
+                principal: String::new(),
+                data: vec![("queue".into(), "sales".into())],
+            },
+        };
+        let event = to_api("x", 2, &entry);
+        let expected = json!({
+            "specversion": "1.0",
+            "id": "evt_1797669005000_2_7",
+            "source": "/antiphon/x",
+            "type": "conversation.opened",
+            "subject": "c2-1",
+            "time": "2026-12-19T08:30:05.000Z",
+            "datacontenttype": "application/json",
+            "data": {"queue": "sales"},
+        });
+        assert_eq!(cloud_event(&event), expected);
+        assert_eq!((group_of(&event.id), group_of("evt_1_2")), (Some(2), None));
+    }
+}

@@ -1,0 +1,198 @@
+//! `EventService`: reads the event feeds of all groups behind one cursor.
+//!
+//! The cursor holds a sequence number for each group. Those are replicated, so it stays valid on any
+//! node and across failovers.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::{join_all, select_all};
+use proto_api::v1::Refusal;
+use records::Query;
+use requests::errors::field_invalid;
+use requests::limits::PageLimits;
+use requests::methods::Handlers;
+use service_kit::{ServiceContext, group_name};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::event;
+use crate::v1::{Event, EventGap, ListEventsRequest, ListEventsResponse};
+
+/// How long a call waits for a group before reporting it as missing. It leaves a client with a 5 s
+/// timeout enough time to receive the other groups' data.
+pub(crate) const GROUP_WAIT: Duration = Duration::from_secs(3);
+/// Maximum duration of a long poll in milliseconds, which is below the deadline of a unary call.
+const WAIT_MS_MAX: u32 = 8_000;
+const CURSOR_BYTES_MAX: usize = 16 * 1024;
+const PAGE: PageLimits = PageLimits {
+    default: 100,
+    max: 250,
+};
+
+pub(crate) fn declare(handlers: &mut Handlers<ServiceContext>) {
+    handlers.add::<ListEventsRequest>(|context, request, _| Box::pin(list(context, request)));
+}
+
+/// A reader's position in one group's feed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Position {
+    Oldest,
+    Newest,
+    After(u64),
+}
+
+fn parse_cursor(cursor: &str) -> Option<BTreeMap<u32, Position>> {
+    let parse = |part: &str| {
+        let (group, position) = part.split_once('.')?;
+        let position = match position {
+            "o" => Position::Oldest,
+            "n" => Position::Newest,
+            sequence => Position::After(sequence.parse().ok()?),
+        };
+        Some((group.parse::<u32>().ok()?, position))
+    };
+    if cursor.len() > CURSOR_BYTES_MAX {
+        return None;
+    }
+    cursor.split_terminator('_').map(parse).collect()
+}
+
+fn format_cursor(positions: &BTreeMap<u32, Position>) -> String {
+    let parts = positions.iter().map(|(group, position)| match position {
+        Position::Oldest => format!("{group}.o"),
+        Position::Newest => format!("{group}.n"),
+        Position::After(sequence) => format!("{group}.{sequence}"),
+    });
+    parts.collect::<Vec<_>>().join("_")
+}
+
+/// Reads one group's feed. Its state changes only after a query has returned, so a read can be
+/// canceled at any time.
+struct Reader<'a> {
+    context: &'a ServiceContext,
+    request: &'a ListEventsRequest,
+    group: u32,
+    position: Position,
+    has_responded: bool,
+    /// The store's revision, if the last read reached the end of the feed.
+    caught_up_at: Option<u64>,
+    events: Vec<Event>,
+    missed: Option<u64>,
+}
+
+impl Reader<'_> {
+    fn has_news(&self) -> bool {
+        !self.events.is_empty() || self.missed.is_some()
+    }
+
+    /// Reads one page. At the end of the feed, it first waits for a change.
+    async fn read(&mut self) -> Result<(), Refusal> {
+        let after = match self.position {
+            Position::Oldest => 0,
+            Position::Newest => u64::MAX,
+            Position::After(sequence) => sequence,
+        };
+        let limit = PAGE.size(self.request.page_size) as u32;
+        let (store, query) = (&self.context.store, Query::Events { after, limit });
+        let page = store.query(self.group, query, self.caught_up_at).await?;
+        let last = page.last_sequence;
+        if matches!(self.position, Position::After(_)) && (page.truncated || after > last) {
+            let skipped_to = page.events.first().map_or(last, |first| first.sequence - 1);
+            self.missed = Some(skipped_to.saturating_sub(after));
+        }
+        let reached = page.events.last().map_or(last, |entry| entry.sequence);
+        self.position = Position::After(reached);
+        self.caught_up_at = (reached == last).then_some(page.revision);
+        self.has_responded = true;
+        for entry in &page.events {
+            if event::selects(&self.request.event_types, &entry.event.kind) {
+                let cluster_id = &self.context.cluster_id;
+                self.events
+                    .push(event::to_api(cluster_id, self.group, entry));
+            }
+        }
+        Ok(())
+    }
+
+    async fn read_once(&mut self) {
+        drop(timeout(GROUP_WAIT, self.read()).await);
+    }
+
+    /// Reads until there is something to report. If the group fails, the next call reports it.
+    async fn wait_for_news(&mut self) {
+        while !self.has_news() {
+            if self.read().await.is_err() {
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+}
+
+async fn list(
+    context: &ServiceContext,
+    request: &ListEventsRequest,
+) -> Result<ListEventsResponse, Refusal> {
+    event::validate_filters(&request.event_types)?;
+    let mut positions = parse_cursor(&request.cursor)
+        .ok_or_else(|| field_invalid("cursor", "is not a cursor that this API returned"))?;
+    let deadline = Instant::now() + Duration::from_millis(request.wait_ms.min(WAIT_MS_MAX).into());
+    let start = match (request.cursor.is_empty(), request.from_start) {
+        (true, true) => Position::Oldest,
+        (true, false) => Position::Newest,
+        // The group is newer than the cursor.
+        (false, _) => Position::After(0),
+    };
+    let mut readers = Vec::new();
+    for group in context.store.groups() {
+        readers.push(Reader {
+            context,
+            request,
+            group,
+            position: positions.get(&group).copied().unwrap_or(start),
+            has_responded: false,
+            caught_up_at: None,
+            events: Vec::new(),
+            missed: None,
+        });
+    }
+
+    let mut reads = Vec::new();
+    for reader in &mut readers {
+        reads.push(reader.read_once());
+    }
+    join_all(reads).await;
+    if !readers.is_empty() && !readers.iter().any(Reader::has_news) && Instant::now() < deadline {
+        let mut waits = Vec::new();
+        for reader in &mut readers {
+            waits.push(Box::pin(reader.wait_for_news()));
+        }
+        drop(timeout_at(deadline, select_all(waits)).await);
+    }
+
+    positions.extend(readers.iter().map(|reader| (reader.group, reader.position)));
+    Ok(merge(readers, format_cursor(&positions)))
+}
+
+/// Merges the groups' events by time. Each group's order is kept even if its clock went backward.
+fn merge(readers: Vec<Reader<'_>>, next_cursor: String) -> ListEventsResponse {
+    let mut response = ListEventsResponse {
+        next_cursor,
+        ..ListEventsResponse::default()
+    };
+    let mut timed = Vec::new();
+    for reader in readers {
+        let (group, mut latest_ms) = (group_name(reader.group), 0_u64);
+        for event in reader.events {
+            latest_ms = latest_ms.max(event.wall_ms);
+            timed.push((latest_ms, event));
+        }
+        if let Some(missed) = reader.missed {
+            response.gaps.push(EventGap { group, missed });
+        } else if !reader.has_responded {
+            response.missing_groups.push(group);
+        }
+    }
+    timed.sort_by_key(|(wall_ms, _)| *wall_ms);
+    response.events = timed.into_iter().map(|(_, event)| event).collect();
+    response
+}

@@ -1,0 +1,431 @@
+//! `WebhookService`: adds, lists, tests and removes webhooks, and replays failed deliveries.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use futures::future::{join, join_all};
+use proto_api::v1::{ErrorReason, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{RefusalExt as _, exhausted, field_invalid, not_found, refusal};
+use requests::limits::PageLimits;
+use requests::methods::Handlers;
+use requests::validate;
+use service_kit::{
+    CONTROL_GROUP, Entity, Order, Page, Scan, SealedValue, ServiceContext, Stored, Transaction,
+    group_name,
+};
+use tokio::sync::Semaphore;
+
+use crate::event;
+use crate::feed::GROUP_WAIT;
+use crate::guard::Guard;
+use crate::model::{ENDPOINTS_MAX, State};
+use crate::sender::{Outcome, Sender, Target};
+use crate::stored::{Delivery, Endpoint, RemovedEndpoint};
+use crate::v1::{
+    AddWebhookRequest, AddWebhookResponse, DeliveryCount, Event, ListFailedDeliveriesRequest,
+    ListFailedDeliveriesResponse, ListWebhooksRequest, ListWebhooksResponse, RemoveWebhookRequest,
+    RemoveWebhookResponse, ReplayDeliveriesRequest, ReplayDeliveriesResponse, TestWebhookRequest,
+    TestWebhookResponse, WebhookStatus,
+};
+
+/// How long an endpoint has to respond to a test. Clients wait 5 s by default.
+const TEST_TIMEOUT: Duration = Duration::from_secs(4);
+/// Maximum number of tests in progress on a node.
+const TESTS_MAX: usize = 8;
+/// The number of deliveries per group at which a listing stops counting.
+const COUNT_MAX: u32 = 1_000;
+/// Maximum number of deliveries that one call replays, and the backlog above which it replays none.
+const REPLAY_MAX: u32 = 250;
+/// The size at which a replay's transaction ends early, which is half of the store's limit.
+const REPLAY_BYTES_MAX: u64 = records::limits::TXN_BYTES_MAX / 2;
+/// How long after a removal the deliveries are deleted, in milliseconds. By then, the leaders of the
+/// cells have normally stopped creating them.
+const CLEANUP_DELAY_MS: u64 = 5_000;
+const FAILURES_PAGE: PageLimits = PageLimits {
+    default: 100,
+    max: 1_000,
+};
+
+pub(crate) fn declare(handlers: &mut Handlers<Service>) {
+    handlers
+        .add::<AddWebhookRequest>(|service, request, call| Box::pin(service.add(request, call)));
+    handlers.add::<ListWebhooksRequest>(|service, _, _| Box::pin(service.list()));
+    handlers.add::<TestWebhookRequest>(|service, request, _| Box::pin(service.test(request)));
+    handlers.add::<ListFailedDeliveriesRequest>(|service, request, _| {
+        Box::pin(service.list_failed(request))
+    });
+    handlers.add::<ReplayDeliveriesRequest>(|service, request, call| {
+        Box::pin(service.replay(request, call))
+    });
+    handlers.add::<RemoveWebhookRequest>(|service, request, call| {
+        Box::pin(service.remove(request, call))
+    });
+}
+
+/// The state of the handlers.
+pub(crate) struct Service {
+    context: ServiceContext,
+    guard: Guard,
+    sender: Arc<dyn Sender>,
+    tests: Semaphore,
+}
+
+/// The first pending and failed deliveries of one endpoint in one group.
+struct Backlog {
+    pending: Page<Delivery>,
+    failed: Page<Delivery>,
+}
+
+impl Service {
+    pub(crate) fn new(context: ServiceContext, guard: Guard, sender: Arc<dyn Sender>) -> Self {
+        Self {
+            context,
+            guard,
+            sender,
+            tests: Semaphore::new(TESTS_MAX),
+        }
+    }
+
+    async fn add(
+        &self,
+        request: &AddWebhookRequest,
+        call: &ForwardCall,
+    ) -> Result<AddWebhookResponse, Refusal> {
+        event::validate_filters(&request.event_types)?;
+        validate::name_or_empty("description", &request.description)?;
+        let (store, key) = (&self.context.store, (CONTROL_GROUP, &*request.request_id));
+        let mut response = store.write(call, key, || self.decide_add(request)).await?;
+        // The stored response has no secret, so a retry reads it from the vault like the first call.
+        let id = response.webhook.clone().unwrap_or_default().webhook_id;
+        response.secret = self.target(&id).await?.secret();
+        Ok(response)
+    }
+
+    async fn decide_add(
+        &self,
+        request: &AddWebhookRequest,
+    ) -> Result<(Transaction, AddWebhookResponse), Refusal> {
+        let url = self.guard.check(&request.url).await;
+        let url = url.map_err(|problem| field_invalid("url", problem))?;
+        let endpoints = self.endpoints().await?;
+        let is_free = |slot: &u32| endpoints.iter().all(|other| other.slot != *slot);
+        let Some(slot) = (0..ENDPOINTS_MAX).find(is_free) else {
+            let message =
+                format!("a cluster has at most {ENDPOINTS_MAX} webhooks; remove one first");
+            let refused = refusal(ErrorReason::ResourceExhausted, message);
+            return Err(refused
+                .with("what", "webhooks")
+                .with("limit", ENDPOINTS_MAX));
+        };
+        let env = &self.context.env;
+        let endpoint = Endpoint {
+            id: format!("wh_{:016x}", env.random.next_u64()),
+            slot,
+            origin: url.origin().ascii_serialization(),
+            event_types: request.event_types.clone(),
+            description: request.description.clone(),
+            created_wall_ms: env.clock.now_ms(),
+        };
+        let target = Target::generate(request.url.clone(), &env.random);
+        let mut writes = Transaction::default();
+        writes.create(&endpoint);
+        writes.create(&target.seal(&self.context.vault, &endpoint.id));
+        let response = AddWebhookResponse {
+            webhook: Some(endpoint.into()),
+            secret: String::new(),
+        };
+        Ok((writes, response))
+    }
+
+    async fn list(&self) -> Result<ListWebhooksResponse, Refusal> {
+        let mut endpoints = self.endpoints().await?;
+        endpoints.sort_by_key(|endpoint| endpoint.created_wall_ms);
+        let statuses = join_all(endpoints.into_iter().map(|endpoint| self.status(endpoint))).await;
+        let (webhooks, missing): (Vec<_>, Vec<_>) = statuses.into_iter().unzip();
+        let missing: BTreeSet<u32> = missing.into_iter().flatten().collect();
+        Ok(ListWebhooksResponse {
+            webhooks,
+            missing_groups: missing.into_iter().map(group_name).collect(),
+        })
+    }
+
+    /// Returns an endpoint's status, and the groups that did not respond.
+    async fn status(&self, endpoint: Endpoint) -> (WebhookStatus, Vec<u32>) {
+        let (mut pending, mut failed) = (DeliveryCount::default(), DeliveryCount::default());
+        let (mut last_error, mut missing) = (String::new(), Vec::new());
+        for (group, backlog) in self.backlogs(&endpoint.id, COUNT_MAX).await {
+            let Some(backlog) = backlog else {
+                missing.push(group);
+                continue;
+            };
+            for (total, page) in [
+                (&mut pending, &backlog.pending),
+                (&mut failed, &backlog.failed),
+            ] {
+                total.count += page.items.len() as u32;
+                total.more |= !page.next_cursor.is_empty();
+            }
+            for delivery in backlog.pending.items {
+                if last_error.is_empty() {
+                    last_error = delivery.value.error;
+                }
+            }
+        }
+        let status = WebhookStatus {
+            webhook: Some(endpoint.into()),
+            pending: Some(pending),
+            failed: Some(failed),
+            last_error,
+        };
+        (status, missing)
+    }
+
+    async fn test(&self, request: &TestWebhookRequest) -> Result<TestWebhookResponse, Refusal> {
+        validate::name("webhook_id", &request.webhook_id)?;
+        let permit = self.tests.try_acquire();
+        let _permit = permit.map_err(|_| exhausted("webhook tests", TESTS_MAX))?;
+        let (target, env) = (self.target(&request.webhook_id).await?, &self.context.env);
+        let event = Event {
+            id: format!("evt_test_{:016x}", env.random.next_u64()),
+            source: event::source(&self.context.cluster_id),
+            r#type: "webhook.test".to_owned(),
+            subject: request.webhook_id.clone(),
+            wall_ms: env.clock.now_ms(),
+            ..Event::default()
+        };
+        let body = event::cloud_event(&event).to_string();
+        let outcome = self
+            .sender
+            .send(&target, &event.id, &body, TEST_TIMEOUT)
+            .await;
+        let http_status = match &outcome {
+            Outcome::Responded { status, .. } => u32::from(*status),
+            Outcome::Unreachable(_) => 0,
+        };
+        let failure = outcome.failure();
+        Ok(TestWebhookResponse {
+            delivered: failure.is_none(),
+            http_status,
+            error: failure.map(|(error, _)| error).unwrap_or_default(),
+        })
+    }
+
+    async fn list_failed(
+        &self,
+        request: &ListFailedDeliveriesRequest,
+    ) -> Result<ListFailedDeliveriesResponse, Refusal> {
+        let (first, cursor) = parse_page_token(&request.page_token)
+            .ok_or_else(|| field_invalid("page_token", "is not a token that this API returned"))?;
+        self.endpoint(&request.webhook_id).await?;
+        let limit = FAILURES_PAGE.size(request.page_size) as u32;
+        let mut groups = self.context.store.groups();
+        groups.retain(|group| *group >= first);
+        let mut scans = Vec::new();
+        for &group in &groups {
+            let mut scan = State::Failed.scan(&request.webhook_id, limit);
+            if group == first {
+                scan.cursor.clone_from(&cursor);
+            }
+            scans.push(self.scan(group, scan));
+        }
+        let pages = join_all(scans).await;
+        let mut response = ListFailedDeliveriesResponse::default();
+        for (group, page) in groups.into_iter().zip(pages) {
+            match page {
+                None => response.missing_groups.push(group_name(group)),
+                Some(page) if page.items.is_empty() || !response.next_page_token.is_empty() => {}
+                Some(_) if !response.deliveries.is_empty() => {
+                    response.next_page_token = page_token(group, "");
+                }
+                Some(page) => {
+                    let items = page.items.into_iter();
+                    response.deliveries = items.map(|stored| stored.value.into()).collect();
+                    if !page.next_cursor.is_empty() {
+                        response.next_page_token = page_token(group, &page.next_cursor);
+                    }
+                }
+            }
+        }
+        Ok(response)
+    }
+
+    async fn replay(
+        &self,
+        request: &ReplayDeliveriesRequest,
+        call: &ForwardCall,
+    ) -> Result<ReplayDeliveriesResponse, Refusal> {
+        self.endpoint(&request.webhook_id).await?;
+        if request.event_id.is_empty() {
+            return self.replay_batch(request, call).await;
+        }
+        let store = &self.context.store;
+        let group = event::group_of(&request.event_id)
+            .filter(|group| store.groups().contains(group))
+            .ok_or_else(|| field_invalid("event_id", "is not the ID of an event"))?;
+        let rule = || self.decide_replay_one(group, request);
+        store.write(call, (group, &*request.request_id), rule).await
+    }
+
+    async fn decide_replay_one(
+        &self,
+        group: u32,
+        request: &ReplayDeliveriesRequest,
+    ) -> Result<(Transaction, ReplayDeliveriesResponse), Refusal> {
+        let id = format!("{}/{}", request.webhook_id, request.event_id);
+        let stored = self.context.store.get::<Delivery>(group, &id).await?;
+        let failed = stored.filter(|stored| stored.value.state() == State::Failed);
+        let failed = failed.ok_or_else(|| not_found("failed delivery", &request.event_id))?;
+        Ok(self.reschedule(&[failed]))
+    }
+
+    /// Replays a batch in the first group that has failed deliveries and room for them.
+    async fn replay_batch(
+        &self,
+        request: &ReplayDeliveriesRequest,
+        call: &ForwardCall,
+    ) -> Result<ReplayDeliveriesResponse, Refusal> {
+        let (mut chosen, mut others_remain, mut missing_groups) = (None, false, Vec::new());
+        for (group, backlog) in self.backlogs(&request.webhook_id, REPLAY_MAX).await {
+            match backlog {
+                None => missing_groups.push(group_name(group)),
+                Some(backlog) if backlog.failed.items.is_empty() => {}
+                Some(backlog) if chosen.is_none() && backlog.pending.next_cursor.is_empty() => {
+                    chosen = Some(group);
+                }
+                Some(_) => others_remain = true,
+            }
+        }
+        // A call that replays nothing still commits its audit entry.
+        let key = (chosen.unwrap_or(CONTROL_GROUP), &*request.request_id);
+        let rule = || self.decide_replay_batch(chosen, &request.webhook_id);
+        let mut response = self.context.store.write(call, key, rule).await?;
+        response.more |= others_remain;
+        response.missing_groups = missing_groups;
+        Ok(response)
+    }
+
+    async fn decide_replay_batch(
+        &self,
+        group: Option<u32>,
+        endpoint_id: &str,
+    ) -> Result<(Transaction, ReplayDeliveriesResponse), Refusal> {
+        let Some(group) = group else {
+            return Ok(self.reschedule(&[]));
+        };
+        let scan = State::Failed.scan(endpoint_id, REPLAY_MAX);
+        let page = self.context.store.scan::<Delivery>(group, scan).await?;
+        let (writes, mut response) = self.reschedule(&page.items);
+        response.more |= !page.next_cursor.is_empty();
+        Ok((writes, response))
+    }
+
+    /// Makes failed deliveries due now, as many as fit in one transaction.
+    fn reschedule(&self, failed: &[Stored<Delivery>]) -> (Transaction, ReplayDeliveriesResponse) {
+        let (mut writes, mut response) =
+            (Transaction::default(), ReplayDeliveriesResponse::default());
+        let now_ms = self.context.env.clock.now_ms();
+        for stored in failed {
+            if writes.bytes() > REPLAY_BYTES_MAX {
+                response.more = true;
+                break;
+            }
+            writes.update(stored, &stored.value.clone().scheduled(now_ms));
+            response.replayed += 1;
+        }
+        (writes, response)
+    }
+
+    async fn remove(
+        &self,
+        request: &RemoveWebhookRequest,
+        call: &ForwardCall,
+    ) -> Result<RemoveWebhookResponse, Refusal> {
+        let (store, key) = (&self.context.store, (CONTROL_GROUP, &*request.request_id));
+        let rule = || self.decide_remove(&request.webhook_id);
+        store.write(call, key, rule).await
+    }
+
+    async fn decide_remove(
+        &self,
+        id: &str,
+    ) -> Result<(Transaction, RemoveWebhookResponse), Refusal> {
+        let endpoint = self.endpoint(id).await?;
+        let mut writes = Transaction::default();
+        writes
+            .require_unchanged(&endpoint)
+            .delete::<Endpoint>(id)
+            .delete::<SealedValue>(&Target::vault_name(id))
+            .put(&RemovedEndpoint {
+                id: id.to_owned(),
+                due_wall_ms: self.context.env.clock.now_ms() + CLEANUP_DELAY_MS,
+            });
+        Ok((writes, RemoveWebhookResponse {}))
+    }
+
+    async fn endpoints(&self) -> Result<Vec<Endpoint>, Refusal> {
+        let scan = Scan::prefix(Endpoint::KIND, Order::Id, "");
+        let page = self
+            .context
+            .store
+            .scan::<Endpoint>(CONTROL_GROUP, scan)
+            .await?;
+        Ok(page.items.into_iter().map(|stored| stored.value).collect())
+    }
+
+    async fn endpoint(&self, id: &str) -> Result<Stored<Endpoint>, Refusal> {
+        validate::name("webhook_id", id)?;
+        let stored = self
+            .context
+            .store
+            .get::<Endpoint>(CONTROL_GROUP, id)
+            .await?;
+        stored.ok_or_else(|| not_found(Endpoint::KIND, id))
+    }
+
+    async fn target(&self, id: &str) -> Result<Target, Refusal> {
+        let (store, name) = (&self.context.store, Target::vault_name(id));
+        let sealed = store.get::<SealedValue>(CONTROL_GROUP, &name).await?;
+        let sealed = sealed.ok_or_else(|| not_found(Endpoint::KIND, id))?;
+        Target::decode(&self.context.vault.open(&sealed.value)?)
+    }
+
+    /// Returns an endpoint's backlog in every group, or `None` for a group that did not respond.
+    async fn backlogs(&self, endpoint_id: &str, limit: u32) -> Vec<(u32, Option<Backlog>)> {
+        let backlog = |group: u32| async move {
+            let pending = self.scan(group, State::Pending.scan(endpoint_id, limit));
+            let failed = self.scan(group, State::Failed.scan(endpoint_id, limit));
+            let (pending, failed) = join(pending, failed).await;
+            let pages = pending.zip(failed);
+            (
+                group,
+                pages.map(|(pending, failed)| Backlog { pending, failed }),
+            )
+        };
+        join_all(self.context.store.groups().into_iter().map(backlog)).await
+    }
+
+    /// Returns a page of deliveries, or `None` if the group did not respond.
+    async fn scan(&self, group: u32, scan: Scan) -> Option<Page<Delivery>> {
+        let page = self.context.store.scan::<Delivery>(group, scan);
+        tokio::time::timeout(GROUP_WAIT, page).await.ok()?.ok()
+    }
+}
+
+fn page_token(group: u32, cursor: &str) -> String {
+    URL_SAFE_NO_PAD.encode(format!("{group}:{cursor}"))
+}
+
+/// Returns the group at which a page starts, and the scan cursor within that group.
+fn parse_page_token(token: &str) -> Option<(u32, String)> {
+    if token.is_empty() {
+        return Some((CONTROL_GROUP, String::new()));
+    }
+    let text = String::from_utf8(URL_SAFE_NO_PAD.decode(token).ok()?).ok()?;
+    let (group, cursor) = text.split_once(':')?;
+    let is_bounded = cursor.len() <= records::limits::KEY_BYTES_MAX;
+    is_bounded.then_some((group.parse().ok()?, cursor.to_owned()))
+}

@@ -1,0 +1,285 @@
+//! Sends one signed HTTP request to an endpoint.
+//!
+//! The headers follow the Standard Webhooks specification. Only the status and `Retry-After` of a
+//! response are used, so a webhook cannot be used to read another server's data.
+
+use std::error::Error;
+use std::io;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use platform::{Env, Random};
+use proto_api::v1::Refusal;
+use requests::errors::internal;
+use reqwest::header::{CONTENT_TYPE, RETRY_AFTER};
+use ring::hmac;
+use service_kit::{SealedValue, Vault};
+use tokio::sync::OnceCell;
+
+use crate::guard::Guard;
+
+const KEY_BYTES: usize = 32;
+/// How much of a response is read so that its connection can be reused.
+const RESPONSE_BYTES_MAX: usize = 16 * 1024;
+const ERROR_CHARS_MAX: usize = 160;
+
+/// The confidential part of a webhook. It deliberately does not implement `Debug`.
+pub(crate) struct Target {
+    key: [u8; KEY_BYTES],
+    pub(crate) url: String,
+}
+
+impl Target {
+    /// Creates a target with a new signing key.
+    pub(crate) fn generate(url: String, random: &Random) -> Self {
+        let mut key = [0; KEY_BYTES];
+        random.fill(&mut key);
+        Self { key, url }
+    }
+
+    /// Returns the name of a webhook's sealed value.
+    pub(crate) fn vault_name(endpoint_id: &str) -> String {
+        format!("webhook/{endpoint_id}")
+    }
+
+    /// Encrypts the key, followed by the URL.
+    pub(crate) fn seal(&self, vault: &Vault, endpoint_id: &str) -> SealedValue {
+        let plaintext = [&self.key[..], self.url.as_bytes()].concat();
+        vault.seal(&Self::vault_name(endpoint_id), &plaintext)
+    }
+
+    /// Decodes the plaintext of a sealed target.
+    pub(crate) fn decode(plaintext: &[u8]) -> Result<Self, Refusal> {
+        let corrupt = || internal("a stored webhook secret is corrupt");
+        let (key, url) = plaintext
+            .split_first_chunk::<KEY_BYTES>()
+            .ok_or_else(corrupt)?;
+        let url = String::from_utf8(url.to_vec()).map_err(|_| corrupt())?;
+        Ok(Self { key: *key, url })
+    }
+
+    /// Returns the signing key in the form that receivers' libraries accept.
+    pub(crate) fn secret(&self) -> String {
+        format!("whsec_{}", STANDARD.encode(self.key))
+    }
+}
+
+/// The result of one attempt.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    /// The endpoint responded. `retry_after` is zero unless it asked for a delay.
+    Responded { status: u16, retry_after: Duration },
+    /// There was no response, for this reason.
+    Unreachable(String),
+}
+
+impl Outcome {
+    /// Returns the error and the requested delay, or `None` if the event was delivered.
+    pub(crate) fn failure(self) -> Option<(String, Duration)> {
+        match self {
+            Self::Responded {
+                status: 200..=299, ..
+            } => None,
+            Self::Responded {
+                status,
+                retry_after,
+            } => Some((format!("HTTP status {status}"), retry_after)),
+            Self::Unreachable(error) => Some((error, Duration::ZERO)),
+        }
+    }
+}
+
+/// Makes delivery attempts.
+#[async_trait::async_trait]
+pub(crate) trait Sender: Send + Sync + 'static {
+    /// Sends one event, and waits at most `timeout` for the response.
+    async fn send(&self, target: &Target, id: &str, body: &str, timeout: Duration) -> Outcome;
+}
+
+/// The real sender. It creates its HTTP client on first use, so that a node without webhooks has none.
+pub(crate) struct HttpSender {
+    env: Env,
+    guard: Guard,
+    ca_file: String,
+    client: OnceCell<reqwest::Client>,
+}
+
+impl HttpSender {
+    /// Creates a sender. A configured CA file is read now, so that a mistake shows at startup.
+    pub(crate) async fn new(env: Env, guard: Guard, ca_file: String) -> io::Result<Self> {
+        let sender = Self {
+            env,
+            guard,
+            ca_file,
+            client: OnceCell::new(),
+        };
+        if !sender.ca_file.is_empty() {
+            sender.client().await?;
+        }
+        Ok(sender)
+    }
+
+    async fn client(&self) -> io::Result<&reqwest::Client> {
+        self.client.get_or_try_init(|| self.create_client()).await
+    }
+
+    async fn create_client(&self) -> io::Result<reqwest::Client> {
+        let ca_file = ("webhooks.ca_file", self.ca_file.as_str());
+        let builder = outbound::http::client(&self.env, ca_file).await?;
+        let builder = builder.dns_resolver(self.guard.clone());
+        builder.build().map_err(io::Error::other)
+    }
+}
+
+#[async_trait::async_trait]
+impl Sender for HttpSender {
+    async fn send(&self, target: &Target, id: &str, body: &str, timeout: Duration) -> Outcome {
+        let url = match self.guard.parse(&target.url) {
+            Ok(url) => url,
+            Err(problem) => return Outcome::Unreachable(format!("the URL {problem}")),
+        };
+        let client = match self.client().await {
+            Ok(client) => client,
+            Err(error) => return Outcome::Unreachable(root_cause(&error)),
+        };
+        let now_s = self.env.clock.now_ms() / 1_000;
+        let request = client
+            .post(url)
+            .timeout(timeout)
+            .header(CONTENT_TYPE, "application/cloudevents+json; charset=utf-8")
+            .header("webhook-id", id)
+            .header("webhook-timestamp", now_s)
+            .header("webhook-signature", signature(&target.key, id, now_s, body))
+            .body(body.to_owned());
+        let response = match request.send().await {
+            Ok(response) => response,
+            Err(error) if error.is_timeout() => return Outcome::Unreachable("timed out".into()),
+            Err(error) => return Outcome::Unreachable(root_cause(&error.without_url())),
+        };
+        let status = response.status().as_u16();
+        let retry_after = response
+            .headers()
+            .get(RETRY_AFTER)
+            .and_then(|value| parse_retry_after(value.to_str().ok()?, now_s))
+            .unwrap_or_default();
+        drop(outbound::http::read_body(response, RESPONSE_BYTES_MAX).await);
+        Outcome::Responded {
+            status,
+            retry_after,
+        }
+    }
+}
+
+/// Returns the `webhook-signature` header: HMAC-SHA-256 of `ID.TIMESTAMP.BODY`.
+fn signature(key: &[u8], id: &str, timestamp_s: u64, body: &str) -> String {
+    let key = hmac::Key::new(hmac::HMAC_SHA256, key);
+    let tag = hmac::sign(&key, format!("{id}.{timestamp_s}.{body}").as_bytes());
+    format!("v1,{}", STANDARD.encode(tag))
+}
+
+/// Parses a `Retry-After` header, which is a number of seconds or an HTTP date.
+fn parse_retry_after(value: &str, now_s: u64) -> Option<Duration> {
+    if let Ok(seconds) = value.parse() {
+        return Some(Duration::from_secs(seconds));
+    }
+    let parser = jiff::fmt::rfc2822::DateTimeParser::new();
+    let at_s = u64::try_from(parser.parse_timestamp(value).ok()?.as_second()).ok()?;
+    Some(Duration::from_secs(at_s.saturating_sub(now_s)))
+}
+
+/// Describes the innermost cause of an error, such as a refused connection.
+fn root_cause(mut error: &(dyn Error + 'static)) -> String {
+    while let Some(source) = error.source() {
+        error = source;
+    }
+    error.to_string().chars().take(ERROR_CHARS_MAX).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::SocketAddr;
+    use std::sync::Arc;
+
+    use platform::{BoxConn, Listener, Network};
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    use super::*;
+
+    /// A network in which every host name stands for the loopback address.
+    struct LoopbackNames;
+
+    #[async_trait::async_trait]
+    impl Network for LoopbackNames {
+        async fn listen(&self, _: SocketAddr) -> io::Result<Box<dyn Listener>> {
+            Err(io::ErrorKind::Unsupported.into())
+        }
+
+        async fn dial(&self, _: &str) -> io::Result<BoxConn> {
+            Err(io::ErrorKind::Unsupported.into())
+        }
+
+        async fn resolve(&self, _: &str) -> io::Result<Vec<String>> {
+            Ok(vec!["127.0.0.1:0".to_owned()])
+        }
+    }
+
+    async fn send(allowed: &[String], url: String) -> Outcome {
+        let env = platform::memory::env(1);
+        let target = Target::generate(url, &env.random);
+        let guard = Guard::new(Arc::new(LoopbackNames), allowed).unwrap();
+        let sender = HttpSender::new(env, guard, String::new()).await.unwrap();
+        let timeout = Duration::from_secs(30);
+        sender.send(&target, "evt_1", "{}", timeout).await
+    }
+
+    #[test]
+    fn signature_matches_the_standard_webhooks_test_vector() {
+        let key = STANDARD.decode("MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").unwrap();
+        let (id, body) = ("msg_p5jXN8AQM9LWM0D4loKWxJek", r#"{"test": 2432232314}"#);
+        assert_eq!(
+            signature(&key, id, 1_614_265_330, body),
+            "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE="
+        );
+    }
+
+    #[test]
+    fn retry_after_is_a_number_or_a_date() {
+        let parse = |value| parse_retry_after(value, 1_797_669_005).map(|delay| delay.as_secs());
+        assert_eq!(parse("120"), Some(120));
+        assert_eq!(parse("Sat, 19 Dec 2026 08:31:05 GMT"), Some(60));
+        assert_eq!(parse("-1"), None);
+    }
+
+    #[tokio::test]
+    async fn internal_address_is_refused_when_connecting() {
+        for host in ["rebound.example", "127.0.0.1"] {
+            let outcome = send(&[], format!("http://{host}:9/hidden")).await;
+            let (error, _) = outcome.failure().unwrap();
+            assert!(error.contains("no public address"), "{error}");
+            assert!(!error.contains("hidden"), "{error}");
+        }
+    }
+
+    #[tokio::test]
+    #[allow(clippy::disallowed_types, reason = "the HTTP client uses real sockets")]
+    async fn redirect_is_not_followed() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let serve = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            while stream.read_u8().await.unwrap() != b'}' {}
+            let response = "HTTP/1.1 307 Moved\r\nlocation: http://127.0.0.1:9/\r\n\
+                            retry-after: 5\r\ncontent-length: 0\r\n\r\n";
+            stream.write_all(response.as_bytes()).await.unwrap();
+        };
+        let allowed = ["127.0.0.1".to_owned()];
+        let sending = send(&allowed, format!("http://receiver.example:{port}/"));
+        let both = tokio::time::timeout(Duration::from_secs(60), async {
+            tokio::join!(sending, serve)
+        });
+        let (outcome, ()) = both.await.unwrap();
+        let failure = ("HTTP status 307".to_owned(), Duration::from_secs(5));
+        assert_eq!(outcome.failure(), Some(failure));
+    }
+}

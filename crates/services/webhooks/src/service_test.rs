@@ -1,0 +1,266 @@
+//! Tests of `WebhookService` and of delivery, on in-memory stores.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
+use std::time::Duration;
+
+use config::Config;
+use parking_lot::Mutex;
+use platform::WallClock as _;
+use platform::memory::ManualClock;
+use ports::RecordReplica as _;
+use proto_api::rpc::{Rpc, decode_response};
+use proto_api::v1::{ErrorReason, Refusal};
+use records::{Event, Records};
+use requests::methods::{Dispatch, MethodTable};
+use service_kit::testing::{MemoryStore, admin_call, context};
+use service_kit::{Entity, Registry, Runner};
+
+use crate::guard::Guard;
+use crate::model::{ATTEMPTS_MAX, ENDPOINTS_MAX};
+use crate::sender::{Outcome, Sender, Target};
+use crate::stored::Delivery;
+use crate::v1::*;
+
+const URL: &str = "https://8.8.8.8/hidden";
+const HANGING_URL: &str = "https://8.8.4.4/";
+const HOUR_MS: u64 = 3_600_000;
+
+/// Records the event ID of each request to [`URL`], and responds with `status`.
+struct Receiver {
+    status: AtomicU16,
+    received: Mutex<Vec<String>>,
+}
+
+#[async_trait::async_trait]
+impl Sender for Receiver {
+    async fn send(&self, target: &Target, id: &str, _: &str, timeout: Duration) -> Outcome {
+        if target.url == HANGING_URL {
+            tokio::time::sleep(timeout).await;
+            return Outcome::Unreachable("timed out".into());
+        }
+        self.received.lock().push(id.to_owned());
+        Outcome::Responded {
+            status: self.status.load(Ordering::Relaxed),
+            retry_after: Duration::ZERO,
+        }
+    }
+}
+
+pub(crate) struct Fixture {
+    pub(crate) memory: Arc<MemoryStore>,
+    clock: ManualClock,
+    methods: MethodTable,
+    metrics: telemetry::metrics::Registry,
+    receiver: Arc<Receiver>,
+}
+
+impl Fixture {
+    /// Starts the service with a quota that allows 100 pending and 100 failed deliveries.
+    pub(crate) fn start() -> Self {
+        let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+        env.clock = Arc::new(clock.clone());
+        let mut config = Config::default();
+        config.records.cell_quota_mib = 8;
+        let (context, memory) = context(env, config);
+        let receiver = Arc::new(Receiver {
+            status: AtomicU16::new(204),
+            received: Mutex::default(),
+        });
+        let guard = Guard::new(context.env.network.clone(), &[]).unwrap();
+        let mut registry = Registry::default();
+        crate::register_with(&context, &mut registry, guard, receiver.clone());
+        Runner::start(&context, registry.workers, registry.timers);
+        Self {
+            memory,
+            clock,
+            methods: registry.methods,
+            metrics: registry.metrics,
+            receiver,
+        }
+    }
+
+    pub(crate) async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, Refusal> {
+        let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
+            panic!("services run on the edge");
+        };
+        let call = admin_call(&request);
+        decode_response(handlers.call(&call).await)
+    }
+
+    pub(crate) fn emit(&self, group: usize, kind: &str, count: usize) {
+        let event = Event {
+            kind: kind.to_owned(),
+            ..Event::default()
+        };
+        for _ in 0..count {
+            self.memory.groups[group].append_event(event.clone(), self.clock.now_ms());
+        }
+    }
+
+    pub(crate) fn records(&self, group: usize) -> Records {
+        self.memory.groups[group].records()
+    }
+
+    /// Advances the wall clock, and then the paused clock so that the background loops run.
+    pub(crate) async fn advance(&self, wall_ms: u64) {
+        self.clock.advance_ms(wall_ms);
+        tokio::time::sleep(Duration::from_secs(3)).await;
+    }
+
+    async fn add(&self, url: &str) -> String {
+        let added = self.call(adding(&url[8..], url)).await.unwrap();
+        added.webhook.unwrap().webhook_id
+    }
+
+    /// Returns the pending and the failed deliveries of the only webhook.
+    async fn backlog(&self) -> (u32, u32) {
+        let mut listed = self.call(ListWebhooksRequest {}).await.unwrap();
+        let status = listed.webhooks.remove(0);
+        (status.pending.unwrap().count, status.failed.unwrap().count)
+    }
+
+    fn received(&self) -> Vec<String> {
+        self.receiver.received.lock().clone()
+    }
+
+    fn respond_with(&self, status: u16) {
+        self.receiver.status.store(status, Ordering::Relaxed);
+    }
+}
+
+fn adding(request_id: &str, url: &str) -> AddWebhookRequest {
+    AddWebhookRequest {
+        request_id: request_id.to_owned(),
+        url: url.to_owned(),
+        ..AddWebhookRequest::default()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn retried_add_returns_the_same_secret_which_is_not_stored_in_plain_text() {
+    let fixture = Fixture::start();
+    let added = fixture.call(adding("a", URL)).await.unwrap();
+    assert!(added.secret.starts_with("whsec_"));
+    assert_eq!(fixture.call(adding("a", URL)).await.unwrap(), added);
+    let control = fixture.records(0);
+    let values = control
+        .of_kind("webhook")
+        .chain(control.of_kind("sealed_value"));
+    for record in values {
+        let text = String::from_utf8_lossy(&record.value);
+        assert!(!text.contains("hidden") && !text.contains(&added.secret[6..]));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn internal_url_and_too_many_webhooks_are_refused() {
+    let fixture = Fixture::start();
+    let refused = fixture.call(adding("a", "http://169.254.169.254/")).await;
+    assert_eq!(refused.unwrap_err().reason(), ErrorReason::FieldInvalid);
+    for number in 0..ENDPOINTS_MAX {
+        fixture.add(&format!("{URL}{number}")).await;
+    }
+    let refused = fixture.call(adding("b", URL)).await;
+    assert_eq!(
+        refused.unwrap_err().reason(),
+        ErrorReason::ResourceExhausted
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_selected_events_after_the_add_are_delivered() {
+    let fixture = Fixture::start();
+    fixture.emit(1, "conversation.opened", 1);
+    fixture.clock.advance_ms(1);
+    fixture.add(URL).await;
+    fixture.emit(1, "message.created", 1);
+    fixture.emit(1, "conversation.closed", 1);
+    fixture.advance(0).await;
+    assert_eq!(fixture.received(), ["evt_1767225600001_1_3"]);
+    assert_eq!(fixture.backlog().await, (0, 0));
+    assert!(!fixture.records(1).wants_message_events());
+}
+
+#[tokio::test(start_paused = true)]
+async fn exhausted_delivery_is_listed_and_replayed_with_the_same_id() {
+    let fixture = Fixture::start();
+    let webhook_id = fixture.add(URL).await;
+    fixture.respond_with(500);
+    fixture.emit(2, "conversation.opened", 1);
+    for _ in 0..ATTEMPTS_MAX + 2 {
+        fixture.advance(9 * HOUR_MS).await;
+    }
+    let request = ListFailedDeliveriesRequest {
+        webhook_id: webhook_id.clone(),
+        ..ListFailedDeliveriesRequest::default()
+    };
+    let failed = fixture.call(request).await.unwrap().deliveries.remove(0);
+    assert_eq!(failed.error, "HTTP status 500");
+
+    fixture.respond_with(200);
+    let request = ReplayDeliveriesRequest {
+        request_id: "r".into(),
+        webhook_id,
+        event_id: failed.event_id.clone(),
+    };
+    assert_eq!(fixture.call(request).await.unwrap().replayed, 1);
+    fixture.advance(0).await;
+    let expected = vec![failed.event_id; ATTEMPTS_MAX as usize + 1];
+    assert_eq!(fixture.received(), expected);
+    assert_eq!(fixture.backlog().await, (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn full_backlog_overflows_into_the_failure_list_and_then_drops() {
+    let fixture = Fixture::start();
+    let webhook_id = fixture.add(URL).await;
+    fixture.respond_with(503);
+    fixture.emit(1, "conversation.opened", 230);
+    fixture.advance(0).await;
+    assert_eq!(fixture.backlog().await, (100, 100));
+    let page = telemetry::metrics::MetricsPage::gather(&fixture.metrics).into_text();
+    assert!(page.contains("antiphon_webhook_overflows_total{outcome=\"dropped\"} 30\n"));
+
+    fixture.respond_with(200);
+    let request = ReplayDeliveriesRequest {
+        request_id: "r".into(),
+        webhook_id,
+        event_id: String::new(),
+    };
+    let replayed = fixture.call(request).await.unwrap();
+    assert_eq!((replayed.replayed, replayed.more), (100, false));
+    fixture.advance(HOUR_MS).await;
+    assert_eq!(fixture.backlog().await, (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn hanging_endpoint_does_not_delay_another() {
+    let fixture = Fixture::start();
+    fixture.add(HANGING_URL).await;
+    fixture.emit(1, "conversation.opened", 90);
+    fixture.advance(0).await;
+    fixture.clock.advance_ms(1);
+    fixture.add(URL).await;
+    fixture.emit(1, "conversation.closed", 50);
+    fixture.advance(0).await;
+    assert_eq!(fixture.received().len(), 50);
+}
+
+#[tokio::test(start_paused = true)]
+async fn removing_a_webhook_deletes_its_secret_and_deliveries() {
+    let fixture = Fixture::start();
+    let webhook_id = fixture.add(URL).await;
+    fixture.respond_with(503);
+    fixture.emit(1, "conversation.opened", 120);
+    fixture.advance(0).await;
+    let request = RemoveWebhookRequest {
+        request_id: "r".into(),
+        webhook_id,
+    };
+    fixture.call(request).await.unwrap();
+    fixture.advance(HOUR_MS).await;
+    assert_eq!(fixture.records(1).usage_of(Delivery::KIND).records, 0);
+    assert_eq!(fixture.records(0).usage().records, 0);
+    assert_eq!(fixture.received().len(), 100);
+}

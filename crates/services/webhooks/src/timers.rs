@@ -1,0 +1,148 @@
+//! The timers that send due deliveries, and delete those of removed webhooks.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use proto_api::v1::{ErrorReason, Refusal};
+use records::Record;
+use service_kit::{CONTROL_GROUP, Entity, Order, Scan, ServiceContext, Stored, Timer, Transaction};
+use tokio::time::Instant;
+
+use crate::metrics::Metrics;
+use crate::model::{ENDPOINTS_MAX, State};
+use crate::sender::{Sender, Target};
+use crate::stored::{Delivery, Endpoint, RemovedEndpoint};
+
+/// How long an endpoint has to respond.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
+/// Maximum number of concurrent requests from one group to one endpoint.
+const CONCURRENT_MAX: usize = 16;
+/// The number of running timers above which an endpoint gets only one. The runner allows 64, so every
+/// endpoint can always make progress.
+const SHARED_SLOTS: usize = 64 - ENDPOINTS_MAX as usize;
+/// How long the cleanup waits for a group that did not respond, in milliseconds.
+const CLEANUP_RETRY_MS: u64 = 60_000;
+
+/// Attempts a due delivery, and then deletes it, reschedules it or moves it to the failure list.
+pub(crate) struct DeliveryTimer {
+    pub(crate) context: ServiceContext,
+    pub(crate) sender: Arc<dyn Sender>,
+    pub(crate) metrics: Metrics,
+}
+
+impl DeliveryTimer {
+    /// Makes one attempt. Returns the delivery's next version, or `None` if it was delivered.
+    async fn attempt(&self, target: &Target, delivery: &Delivery) -> Option<Delivery> {
+        let (env, started) = (&self.context.env, Instant::now());
+        let (id, body) = (&delivery.event_id, &delivery.body);
+        let outcome = self.sender.send(target, id, body, ATTEMPT_TIMEOUT).await;
+        let seconds = started.elapsed().as_secs_f64();
+        self.metrics.attempt_seconds.observe(seconds);
+        let Some(failure) = outcome.failure() else {
+            self.metrics.delivered.inc();
+            return None;
+        };
+        let next = delivery
+            .clone()
+            .after_attempt(failure, env.clock.now_ms(), &env.random);
+        match next.state() {
+            State::Pending => self.metrics.retrying.inc(),
+            State::Failed => self.metrics.failed.inc(),
+        }
+        Some(next)
+    }
+
+    async fn delete(&self, group: u32, due: &Stored<Delivery>) -> Result<(), Refusal> {
+        let mut writes = Transaction::default();
+        writes.delete::<Delivery>(&due.value.id());
+        self.context.store.commit(group, writes).await.map(drop)
+    }
+}
+
+#[async_trait::async_trait]
+impl Timer for DeliveryTimer {
+    fn kind(&self) -> &'static str {
+        Delivery::KIND
+    }
+
+    fn admits(&self, due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
+        // The only index key of a pending delivery identifies its endpoint.
+        let (mut total, mut same) = (0, 0);
+        for other in running {
+            total += 1;
+            same += usize::from(other.index_keys == due.index_keys);
+        }
+        same == 0 || (same < CONCURRENT_MAX && total < SHARED_SLOTS)
+    }
+
+    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
+        let (due, store) = (Stored::<Delivery>::decode(due)?, &self.context.store);
+        let endpoint_id = &due.value.endpoint_id;
+        let Some(target) = self.context.vault.get(&Target::vault_name(endpoint_id))? else {
+            // Only the leader can tell a removed webhook from one that is too new for this replica.
+            return match store.get::<Endpoint>(CONTROL_GROUP, endpoint_id).await? {
+                Some(_) => Ok(()),
+                None => self.delete(group, &due).await,
+            };
+        };
+        let target = Target::decode(&target)?;
+        let Some(next) = self.attempt(&target, &due.value).await else {
+            return self.delete(group, &due).await;
+        };
+        let mut writes = Transaction::default();
+        writes.update(&due, &next);
+        match store.commit(group, writes).await {
+            // A delivery that cannot be rescheduled would be sent again every second.
+            Err(refused) if refused.reason() == ErrorReason::RecordQuotaExceeded => {
+                self.delete(group, &due).await?;
+                self.metrics.dropped.inc();
+                Err(refused)
+            }
+            committed => committed.map(drop),
+        }
+    }
+}
+
+/// Deletes the deliveries of a removed webhook in every group. It runs on the control group's leader.
+pub(crate) struct CleanupTimer(pub(crate) ServiceContext);
+
+impl CleanupTimer {
+    async fn purge(&self, group: u32, endpoint_id: &str) -> Result<(), Refusal> {
+        let scan = Scan::prefix(Delivery::KIND, Order::Id, &format!("{endpoint_id}/"));
+        loop {
+            let page = self.0.store.scan::<Delivery>(group, scan.clone()).await?;
+            if page.items.is_empty() {
+                return Ok(());
+            }
+            let mut writes = Transaction::default();
+            for delivery in &page.items {
+                writes.delete::<Delivery>(&delivery.value.id());
+            }
+            self.0.store.commit(group, writes).await?;
+        }
+    }
+}
+
+#[async_trait::async_trait]
+impl Timer for CleanupTimer {
+    fn kind(&self) -> &'static str {
+        RemovedEndpoint::KIND
+    }
+
+    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
+        let removed = Stored::<RemovedEndpoint>::decode(due)?.value;
+        let groups = self.0.store.groups().into_iter();
+        let purged = join_all(groups.map(|group| self.purge(group, &removed.id))).await;
+        let mut writes = Transaction::default();
+        if purged.iter().all(Result::is_ok) {
+            writes.delete::<RemovedEndpoint>(&removed.id);
+        } else {
+            writes.put(&RemovedEndpoint {
+                id: removed.id.clone(),
+                due_wall_ms: self.0.env.clock.now_ms() + CLEANUP_RETRY_MS,
+            });
+        }
+        self.0.store.commit(group, writes).await.map(drop)
+    }
+}
