@@ -6,6 +6,7 @@
 
 mod agent;
 mod cluster;
+mod credentials;
 mod keys;
 mod login;
 mod replay;
@@ -24,6 +25,10 @@ pub use cluster::{
     CellArgs, CellCommand, DrainArgs, DrillArgs, DrillCommand, DrillEndArgs, DrillSiteArgs,
     LayoutApplyArgs, LayoutArgs, LayoutCommand, NodeCommand, NodeRemoveArgs, NodesArgs, ResumeArgs,
     SiteCommand, SiteReplaceArgs, SitesArgs, SpoolArgs, SpoolCommand, SpoolDropArgs,
+};
+pub use credentials::{
+    AdminTokenArgs, ApiKeyArgs, ApiKeyCommand, NameArgs, PasswordArgs, RightsArgs, RoleArg,
+    SecretArgs, SecretCommand, TotpCommand, UserAddArgs, UserArgs, UserCommand,
 };
 pub use keys::{JoinTokenArgs, KeyArgs, KeyCommand, TokenArgs, TokenCommand};
 pub use login::{ContextArgs, ContextCommand, LoginArgs, LogoutArgs, WhoamiArgs};
@@ -77,7 +82,7 @@ pub enum Command {
     /// Writes the configuration file once the node has joined, so later restarts only need
     /// `antiphon serve`.
     Join(JoinArgs),
-    /// Create tokens.
+    /// Create join tokens and admin tokens.
     Token(TokenArgs),
     /// Rotate the cluster key.
     Key(KeyArgs),
@@ -96,6 +101,12 @@ pub enum Command {
     Whoami(WhoamiArgs),
     /// List, select and remove contexts: saved cluster addresses and sessions.
     Context(ContextArgs),
+    /// Manage staff users, their passwords and their second factors.
+    User(UserArgs),
+    /// Create, list and revoke API keys.
+    ApiKey(ApiKeyArgs),
+    /// Set, list and delete write-only secrets.
+    Secret(SecretArgs),
     /// Show the health of the cluster, its sites and its queues.
     ///
     /// Exits with code 3 if the cluster is degraded, recovering or down.
@@ -578,9 +589,10 @@ mod tests {
             .get_subcommands()
             .map(clap::Command::get_name)
             .collect();
-        let expected = "dev init serve join recover status verify preflight routing intents queue agent shift \
-         conversation site node spool layout drill cell replay webhook event config log whatif report \
-         support-bundle completion man version";
+        let expected = "dev init serve join token key recover login logout whoami context user \
+         api-key secret status verify preflight routing intents queue agent shift \
+         conversation site node spool layout drill cell replay webhook event config \
+         log whatif report support-bundle completion man version";
         assert_eq!(names.join(" "), expected);
     }
 

@@ -4,6 +4,7 @@
 //! gracefully, and a second one exits immediately. Commands that call a running cluster are in the
 //! other modules.
 
+mod admin_token;
 mod demo;
 mod dev;
 mod preflight;
@@ -17,6 +18,7 @@ use config::{Config, LayeredConfig};
 use platform::real::Threads;
 use server::{InitOptions, NodeError, TimingProfile};
 
+pub use admin_token::admin_token;
 pub use dev::dev;
 pub use preflight::check;
 pub use process::ShutdownSignals;
@@ -67,6 +69,11 @@ pub fn init(args: InitArgs) -> Result<Exit, CliError> {
         file.display()
     );
     print_join_steps(&layered.config);
+    let data = Path::new(&layered.config.node.data_dir);
+    let setup_token = production.block_on(server::setup_token(&production.env(), data))?;
+    eprintln!(
+        "create the first admin, which works once: antiphon user add NAME --role admin --setup-token {setup_token}"
+    );
     if let Some(note) = routing_note {
         eprintln!("{note}");
     }

@@ -8,6 +8,7 @@
 mod output;
 
 mod agent;
+mod api_key;
 mod archive;
 mod args;
 mod cell;
@@ -36,6 +37,7 @@ mod reference_test;
 mod replay;
 mod report;
 mod routing;
+mod secret;
 mod shift;
 mod site;
 mod spool;
@@ -44,6 +46,7 @@ mod stdio;
 mod support_bundle;
 mod table;
 mod terminal;
+mod user;
 mod verify;
 mod webhook;
 mod whatif;
@@ -124,6 +127,7 @@ fn run(cli: Cli, terminal: Terminal) -> Result<Exit, CliError> {
         Command::Join(args) => local::join(args),
         Command::Token(args) => match args.command {
             args::TokenCommand::Join(args) => keys::join_token(&args),
+            args::TokenCommand::Admin(args) => local::admin_token(&args),
         },
         Command::Recover(args) => local::recover(&args),
         Command::Preflight(args) => local::check(args, terminal),
@@ -160,6 +164,9 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
         Command::Logout(args) => login::logout(args).await,
         Command::Whoami(args) => login::whoami(args).await,
         Command::Context(args) => contexts::run(args),
+        Command::User(args) => user::run(args).await,
+        Command::ApiKey(args) => api_key::run(args).await,
+        Command::Secret(args) => secret::run(args).await,
         Command::Routing(args) => routing::run(args, terminal).await,
         Command::Intents(args) => intents::run(args).await,
         Command::Verify(args) => verify::run(&args, terminal).await,
@@ -187,10 +194,10 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
         | Command::Init(_)
         | Command::Serve(_)
         | Command::Join(_)
-        | Command::Token(_)
         | Command::Recover(_)
         | Command::Preflight(_)
         | Command::Config(_)
+        | Command::Token(_)
         | Command::Whatif(_)
         | Command::Completion(_)
         | Command::Man(_) => Err(CliError::new("this command does not connect to a cluster")),

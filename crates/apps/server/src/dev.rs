@@ -1,7 +1,8 @@
 //! A three-site cluster in one process, for demos, development and tests.
 //!
 //! The nodes are the same as in production and start through the same code path. All listeners bind
-//! to loopback. Console output and sample dialogues are in `cli`.
+//! to loopback, because the nodes accept the well-known credential `dev`.
+//! Console output and sample dialogues are in `cli`.
 
 mod wan;
 
@@ -10,7 +11,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bootstrap::{InitOptions, NodeError, init};
-use config::{API_PORT, Config, IntakeConfig, LayeredConfig, TelemetryConfig};
+use config::{
+    API_PORT, Config, IntakeConfig, LayeredConfig, OidcConfig, TelemetryConfig, WebhooksConfig,
+};
 use futures::future::{join_all, select_all, try_join_all};
 use node_admin::ProcessHandles;
 use platform::Env;
@@ -67,6 +70,10 @@ pub struct DevOptions {
     pub telemetry: TelemetryConfig,
     /// Settings for the external hook that routes new conversations.
     pub intake: IntakeConfig,
+    /// Single sign-on settings for all nodes.
+    pub oidc: OidcConfig,
+    /// Webhook settings for all nodes.
+    pub webhooks: WebhooksConfig,
     /// Process-level facilities for operators, such as the log, which all nodes share.
     pub process: ProcessHandles,
 }
@@ -83,6 +90,8 @@ impl Default for DevOptions {
             origins: Vec::new(),
             telemetry: TelemetryConfig::default(),
             intake: IntakeConfig::default(),
+            oidc: OidcConfig::default(),
+            webhooks: WebhooksConfig::default(),
             process: ProcessHandles::default(),
         }
     }
@@ -231,7 +240,7 @@ async fn start(
 ) -> Result<Node, NodeError> {
     let span = env.edge.span().clone();
     let layered = LayeredConfig::from_program(config);
-    let running = run_with_archive_options(layered, env, process, archive);
+    let running = run_with_archive_options(layered, env, process, archive, true);
     running.instrument(span).await
 }
 
@@ -288,5 +297,7 @@ pub fn config(options: &DevOptions, at: usize) -> Config {
     config.webhooks.allowed_networks = vec!["127.0.0.0/8".to_owned(), "::1".to_owned()];
     config.telemetry = options.telemetry.clone();
     config.intake = options.intake.clone();
+    config.oidc = options.oidc.clone();
+    config.webhooks = options.webhooks.clone();
     config
 }

@@ -14,6 +14,7 @@
 
 mod builder;
 pub mod dev;
+mod disk_tokens;
 mod drain;
 mod introspect;
 mod keys;
@@ -28,6 +29,7 @@ pub use bootstrap::recover::{
 pub use bootstrap::token::JoinTokens;
 pub use bootstrap::{InitOptions, NodeError, check_recorded_conflict, init};
 pub use control_state::CONTROL_NAME;
+pub use disk_tokens::{recovery_token, setup_token};
 pub use introspect::{NodeInspector, ReplicaObservation};
 pub use node_admin::ProcessHandles;
 pub use spool::SpoolStore;

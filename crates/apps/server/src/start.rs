@@ -240,16 +240,17 @@ pub async fn run_in_process(
     process: ProcessHandles,
 ) -> Result<Node, NodeError> {
     let archive = archive_options(&layered.config);
-    run_with_archive_options(layered, env, process, archive).await
+    run_with_archive_options(layered, env, process, archive, false).await
 }
 
 /// Starts a node with explicit archive limits. The configuration can express them only in days and
-/// whole GiB.
+/// whole GiB. Only the `dev` cluster, which listens on loopback, sets `dev_credentials`.
 pub(crate) async fn run_with_archive_options(
     layered: LayeredConfig,
     env: Env,
     process: ProcessHandles,
     archive: ArchiveOptions,
+    dev_credentials: bool,
 ) -> Result<Node, NodeError> {
     let config = layered.config.clone();
     let problems = config.problems();
@@ -264,7 +265,7 @@ pub(crate) async fn run_with_archive_options(
         hook: IntakeHookClient::new(&config.intake, &env).await?,
         live: LiveConfig::new(layered, process.settings),
         logs: process.logs,
-        dev_credentials: false,
+        dev_credentials,
         started: Instant::now(),
         isolation,
     };

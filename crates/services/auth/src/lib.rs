@@ -1,9 +1,50 @@
-//! The auth service.
+//! Authentication: staff users, API keys, secrets and visitor tokens.
+//!
+//! All records are in the control group, of which every node has a replica. `authenticator` verifies
+//! each request's credential against that replica, so it needs no quorum. The credentials are the
+//! signed tokens in `tokens` and the keys in `api_keys`. Staff obtain a token through `sign_in` or
+//! `sso`, and customers through `visitors`.
+//!
+//! Invariant: passwords and API keys are stored only as hashes, and other secrets only encrypted.
+
+mod account;
+mod api_keys;
+#[cfg(test)]
+mod api_keys_test;
+mod authenticator;
+#[cfg(test)]
+mod fixture_test;
+mod jwt;
+mod oidc;
+mod password;
+mod samples;
+mod secrets;
+mod sign_in;
+mod sso;
+mod throttle;
+mod tokens;
+#[cfg(test)]
+mod tokens_test;
+mod totp;
+mod users;
+#[cfg(test)]
+mod users_test;
+mod visitors;
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
-use service_kit::{Registry, ServiceContext};
+use ports::{AuditEvent, AuditLog};
+use proto_api::v1::Refusal;
+use proto_internal::raft::v1::ForwardCall;
+use requests::methods::Handlers;
+use service_kit::{CONTROL_GROUP, Entity, Order, Page, Registry, Scan, ServiceContext, Stored};
+use tokio::sync::watch;
+
+pub use api_keys::SCOPES;
+pub use samples::SAMPLE_USERS;
+pub use tokens::{recovery_token, setup_token};
 
 /// The service's public API.
 #[allow(missing_docs, clippy::all, reason = "generated code")]
@@ -11,32 +52,140 @@ pub mod v1 {
     include!(concat!(env!("OUT_DIR"), "/antiphon.auth.v1.rs"));
 }
 
+/// The service's records.
+#[allow(missing_docs, clippy::all, reason = "generated code")]
+mod store {
+    include!(concat!(env!("OUT_DIR"), "/antiphon.auth.store.v1.rs"));
+}
+
 /// The admin token that only `antiphon dev` accepts, and the password of its sample users.
 pub const DEV_TOKEN: &str = "dev";
+
+/// How long a sign-in waits for the control leader before it uses the local replica.
+const LEADER_WAIT: Duration = Duration::from_secs(1);
+/// Maximum length of a page token, which is a record's ID.
+const PAGE_TOKEN_BYTES_MAX: usize = 256;
 
 /// What the service needs besides its context.
 pub struct AuthDeps {
     /// Records sign-ins.
-    pub audit: Arc<dyn ports::AuditLog>,
-    /// True to accept [`DEV_TOKEN`] and create the sample users. No configuration key sets this.
+    pub audit: Arc<dyn AuditLog>,
+    /// True to accept [`DEV_TOKEN`], as a token and as the password of sample users. No
+    /// configuration key sets this.
     pub dev_credentials: bool,
 }
 
-/// Adds the service to a node, and returns the verifier for its tokens.
-pub async fn register(
-    _context: &ServiceContext,
-    _registry: &mut Registry,
-    _deps: AuthDeps,
-) -> io::Result<Arc<dyn ports::Authenticator>> {
-    todo!()
+/// The service's state on one node.
+struct Auth {
+    context: ServiceContext,
+    deps: AuthDeps,
+    hasher: password::Hasher,
+    throttle: throttle::SignInThrottle,
+    used_codes: totp::UsedCodes,
+    /// The OpenID Connect provider, if one is configured.
+    provider: Option<oidc::Provider>,
+    changes: watch::Sender<u64>,
 }
 
-/// Creates an admin token from the cluster key alone, for an operator with access to a node's disk.
-/// Every node accepts it until `expires_wall_ms`, even before the cluster has formed.
-pub fn recovery_token(
-    _keyring: &keyring::Keyring,
-    _cluster_id: &str,
-    _expires_wall_ms: u64,
-) -> String {
-    todo!()
+/// Adds the service to a node, and returns the verifier for its tokens.
+///
+/// # Errors
+/// Fails if the `oidc` configuration is invalid.
+pub async fn register(
+    context: &ServiceContext,
+    registry: &mut Registry,
+    deps: AuthDeps,
+) -> io::Result<Arc<dyn ports::Authenticator>> {
+    let oidc = context.config.borrow().oidc.clone();
+    let auth = Arc::new(Auth {
+        context: context.clone(),
+        deps,
+        hasher: password::Hasher::new(&context.env),
+        throttle: throttle::SignInThrottle::new(context.env.random.next_u64()),
+        used_codes: totp::UsedCodes::default(),
+        provider: oidc::Provider::new(&context.env, oidc).await?,
+        changes: watch::Sender::new(0),
+    });
+    let handlers = Handlers::new(&[
+        account::declare,
+        api_keys::declare,
+        secrets::declare,
+        sign_in::declare,
+        sso::declare,
+        users::declare,
+        visitors::declare,
+    ]);
+    registry.methods.add_local(handlers, auth.clone());
+    registry.methods.add_schema(&v1::SCHEMA);
+    let watcher = authenticator::announce_changes(auth.clone());
+    context.env.edge.spawn("credentials", watcher).detach();
+    Ok(auth)
+}
+
+impl Auth {
+    fn now_ms(&self) -> u64 {
+        self.context.env.clock.now_ms()
+    }
+
+    fn signer(&self) -> tokens::Signer<'_> {
+        tokens::Signer {
+            keyring: &self.context.keyring,
+            cluster_id: &self.context.cluster_id,
+        }
+    }
+
+    fn random<const N: usize>(&self) -> [u8; N] {
+        let mut bytes = [0; N];
+        self.context.env.random.fill(&mut bytes);
+        bytes
+    }
+
+    /// Reads an entity from the control leader.
+    async fn get<E: Entity>(&self, id: &str) -> Result<Option<Stored<E>>, Refusal> {
+        self.context.store.get(CONTROL_GROUP, id).await
+    }
+
+    /// Reads one page of the entities whose IDs start with `prefix` from the control leader.
+    async fn list<E: Entity>(&self, prefix: &str, page_token: &str) -> Result<Page<E>, Refusal> {
+        requests::validate::max_bytes("page_token", page_token, PAGE_TOKEN_BYTES_MAX)?;
+        let scan = Scan {
+            cursor: page_token.to_owned(),
+            ..Scan::prefix(E::KIND, Order::Id, prefix)
+        };
+        self.context.store.scan(CONTROL_GROUP, scan).await
+    }
+
+    /// Reads an entity from the control leader, or from the local replica if the leader does not
+    /// respond in time.
+    async fn get_available<E: Entity>(&self, id: &str) -> Result<Option<Stored<E>>, Refusal> {
+        match tokio::time::timeout(LEADER_WAIT, self.get(id)).await {
+            Ok(Ok(found)) => Ok(found),
+            _ => self.context.store.local_control().get(id),
+        }
+    }
+
+    /// Reads and decrypts a sealed value like [`Self::get_available`].
+    async fn open_available(&self, name: &str) -> Result<Option<Vec<u8>>, Refusal> {
+        let sealed = self.get_available::<service_kit::SealedValue>(name).await?;
+        let opened = sealed.map(|sealed| self.context.vault.open(&sealed.value));
+        opened.transpose()
+    }
+
+    /// Records a call to a public method. `user` is empty unless it names an existing user, because
+    /// a mistyped name may be a password.
+    async fn audit(&self, call: &ForwardCall, action: &str, user: &str, refusal: Option<&Refusal>) {
+        let event = AuditEvent {
+            group: CONTROL_GROUP,
+            principal: match refusal {
+                None => format!("user:{user}"),
+                Some(_) => "anonymous".to_owned(),
+            },
+            address: call.client_address.clone(),
+            action: action.to_owned(),
+            target: user.to_owned(),
+            refusal: refusal.map(Refusal::reason),
+            details: Vec::new(),
+        };
+        self.deps.audit.record(event).await;
+    }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use super::{ConnectionArgs, tools};
+use super::{AdminTokenArgs, ConnectionArgs, tools};
 
 #[derive(Debug, Args)]
 pub struct TokenArgs {
@@ -19,6 +19,10 @@ pub enum TokenCommand {
     ///
     /// The token gives its holder the cluster's keys, so keep it secret until it is used.
     Join(JoinTokenArgs),
+    /// Print an admin token, using the cluster key on this node's disk.
+    ///
+    /// Use it to regain access when no admin can sign in. The node may be running.
+    Admin(AdminTokenArgs),
 }
 
 #[derive(Debug, Args)]

@@ -14,7 +14,7 @@ use telemetry::log::{LogContext, LogHandles};
 use crate::args::DevArgs;
 use crate::error::{CliError, Exit};
 use crate::local::process::{self, ShutdownSignals};
-use crate::local::{demo, node_failure};
+use crate::local::{demo, node_failure, settings};
 use crate::permissions::restrict_data_dir;
 use crate::terminal::Terminal;
 
@@ -44,7 +44,10 @@ async fn run(
     (terminal, logs): (Terminal, LogHandles),
 ) -> Result<Exit, CliError> {
     let mut signals = ShutdownSignals::listen()?;
+    let configured = settings::from_environment(&["ANTIPHON_OIDC_", "ANTIPHON_WEBHOOKS_"])?;
     let options = DevOptions {
+        oidc: configured.oidc,
+        webhooks: configured.webhooks,
         port: args.port,
         data: args.data.clone(),
         wan: args.wan,
@@ -77,6 +80,9 @@ async fn run(
         None => Ok(Exit::Ok),
         Some(Err(failure)) => Err(failure),
         Some(Ok(())) => {
+            if let Err(error) = create_sample_users(&dev).await {
+                eprintln!("warning: cannot create the sample users yet: {error}");
+            }
             let endpoints = DevAddresses::from_cluster(&dev);
             out!("{}", banner(&args, &endpoints, terminal));
             run_until_signal(&args, &dev, &env.edge, &mut signals).await
@@ -85,6 +91,14 @@ async fn run(
     signals.exit_on_next(&env.edge);
     dev.shutdown().await;
     result
+}
+
+/// Creates the sample users, which the nodes do when the users are first listed.
+async fn create_sample_users(dev: &DevCluster) -> Result<(), client::CallError> {
+    let client = client::Client::connect(dev.api_addresses(), client::Options::default())?;
+    let client = client.with_token(auth::DEV_TOKEN)?;
+    client.call(auth::v1::ListUsersRequest::default()).await?;
+    Ok(())
 }
 
 /// Runs the demo, if enabled, until a signal arrives or a node fails.
@@ -130,9 +144,6 @@ impl DevAddresses {
     }
 }
 
-/// The banner's line about the well-known credentials.
-const CREDENTIALS: &str = "  auth  bearer token `dev`, or user `admin` with password `dev`\n";
-
 fn banner(args: &DevArgs, endpoints: &DevAddresses, terminal: Terminal) -> String {
     let sites: Vec<&str> = SITES.iter().map(|(site, _)| *site).collect();
     let addresses = &endpoints.api;
@@ -163,10 +174,15 @@ fn banner(args: &DevArgs, endpoints: &DevAddresses, terminal: Terminal) -> Strin
         true => "",
         false => "  demo  sample dialogues are playing; use --no-demo to turn them off\n",
     };
+    let users = format!(
+        "  users  {} (password {dev}); admin token: {dev}\n",
+        auth::SAMPLE_USERS.map(|(name, _)| name).join(", "),
+        dev = auth::DEV_TOKEN,
+    );
     let all = addresses.join(",");
     let first = addresses.first().map_or("", String::as_str);
     format!(
-        "{}, {}\n{api}{metrics}{CREDENTIALS}{demo}try:  antiphon status --watch --addr {first}\n      \
+        "{}, {}\n{api}{metrics}{users}{demo}try:  antiphon status --watch --addr {first}\n      \
          antiphon queue list --addr {first}\n      \
          antiphon conversation list --addr {first}\n      \
          antiphon replay FILE.jsonl --addr {all}\n",

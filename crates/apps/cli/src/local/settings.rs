@@ -158,6 +158,23 @@ fn environment() -> Vec<(String, String)> {
         .collect()
 }
 
+/// Returns the default configuration with the environment variables that start with one of
+/// `prefixes`, and prints any errors.
+pub fn from_environment(prefixes: &[&str]) -> Result<config::Config, CliError> {
+    let mut env = environment();
+    env.retain(|(name, _)| prefixes.iter().any(|prefix| name.starts_with(prefix)));
+    let sources = ConfigSources {
+        file: None,
+        env,
+        flags: Vec::new(),
+    };
+    let layered = LayeredConfig::load(&sources).map_err(|faults| {
+        faults.iter().for_each(|fault| eprintln!("{fault}"));
+        invalid("an environment variable is invalid")
+    })?;
+    Ok(layered.config)
+}
+
 /// Returns the path and contents of the configuration file, if it exists.
 fn file(args: &NodeConfigArgs) -> Result<Option<(String, String)>, CliError> {
     let path = config_path(args);

@@ -1,0 +1,151 @@
+//! What staff users change about their own account: the password and the second factor.
+//!
+//! Both changes require the current password, so that a stolen token is not enough.
+
+use std::sync::Arc;
+
+use proto_api::v1::{ErrorReason, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{field_invalid, refusal};
+use requests::methods::Handlers;
+use requests::validate;
+use service_kit::{CONTROL_GROUP, SealedValue, Stored, Transaction};
+
+use crate::store::User;
+use crate::{Auth, password, totp, v1};
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Auth>>) {
+    handlers.add::<v1::ChangePasswordRequest>(|auth, request, call| {
+        Box::pin(change_password(auth, request, call))
+    });
+    handlers.add::<v1::EnrollTotpRequest>(|auth, request, call| {
+        Box::pin(enroll_totp(auth, request, call))
+    });
+    handlers.add::<v1::ConfirmTotpRequest>(|auth, request, call| {
+        Box::pin(confirm_totp(auth, request, call))
+    });
+}
+
+/// Returns the caller's record if the request's `field` holds their password. Wrong passwords count
+/// as failed sign-ins.
+async fn reauthenticate(
+    auth: &Auth,
+    call: &ForwardCall,
+    field: &'static str,
+    given: &str,
+) -> Result<Stored<User>, Refusal> {
+    validate::max_bytes(field, given, password::BYTES_MAX)?;
+    let user = auth.own_record(service_kit::principal(call)?).await?;
+    user.value.require_local()?;
+    let attempt = auth
+        .throttle
+        .admit(&user.value.name, &call.client_address)?;
+    let matches = auth.password_matches(Some(&user.value), given).await;
+    if matches == Ok(false) {
+        // The caller's token is valid, so the refusal is not `UNAUTHENTICATED`.
+        return Err(field_invalid(field, "is not your current password"));
+    }
+    auth.throttle.settle(attempt, &matches);
+    matches.map(|_| user)
+}
+
+async fn change_password(
+    auth: &Auth,
+    request: &v1::ChangePasswordRequest,
+    call: &ForwardCall,
+) -> Result<v1::ChangePasswordResponse, Refusal> {
+    let caller = service_kit::principal(call)?;
+    let rule = || async {
+        let read =
+            reauthenticate(auth, call, "current_password", &request.current_password).await?;
+        let mut user = read.value.clone();
+        user.set_password(
+            auth.hasher
+                .hash("new_password", &request.new_password)
+                .await?,
+        );
+        user.kept_session.clone_from(&caller.credential_id);
+        let mut transaction = Transaction::default();
+        transaction.update(&read, &user).use_reserve();
+        Ok((transaction, v1::ChangePasswordResponse {}))
+    };
+    auth.context
+        .store
+        .write(call, (CONTROL_GROUP, &request.request_id), rule)
+        .await
+}
+
+async fn enroll_totp(
+    auth: &Auth,
+    request: &v1::EnrollTotpRequest,
+    call: &ForwardCall,
+) -> Result<v1::EnrollTotpResponse, Refusal> {
+    let (name, vault) = (&service_kit::principal(call)?.name, &auth.context.vault);
+    let rule = || async {
+        let user = reauthenticate(auth, call, "password", &request.password).await?;
+        if user.value.totp {
+            let message = "you already have a second factor; an admin must reset it first";
+            return Err(refusal(ErrorReason::NotAllowed, message));
+        }
+        let pending = vault.seal(
+            &totp::pending_name(name),
+            &auth.random::<{ totp::SECRET_BYTES }>(),
+        );
+        let mut transaction = Transaction::default();
+        transaction.require_unchanged(&user).put(&pending);
+        // The log keeps the response for retries, so it holds the secret encrypted.
+        Ok((transaction, pending))
+    };
+    let pending: SealedValue = auth
+        .context
+        .store
+        .write(call, (CONTROL_GROUP, &request.request_id), rule)
+        .await?;
+    let secret = data_encoding::BASE32_NOPAD.encode(&vault.open(&pending)?);
+    let label: String = url::form_urlencoded::byte_serialize(name.as_bytes()).collect();
+    let uri = format!("otpauth://totp/Antiphon:{label}?secret={secret}&issuer=Antiphon");
+    Ok(v1::EnrollTotpResponse { secret, uri })
+}
+
+async fn confirm_totp(
+    auth: &Auth,
+    request: &v1::ConfirmTotpRequest,
+    call: &ForwardCall,
+) -> Result<v1::ConfirmTotpResponse, Refusal> {
+    let (caller, vault) = (service_kit::principal(call)?, &auth.context.vault);
+    let rule = || async {
+        let read = auth.own_record(caller).await?;
+        let pending = auth
+            .get::<SealedValue>(&totp::pending_name(&caller.name))
+            .await?;
+        let not_started = || {
+            refusal(
+                ErrorReason::NotAllowed,
+                "no enrollment is in progress; enroll first",
+            )
+        };
+        let pending = pending.ok_or_else(not_started)?;
+        let secret = vault.open(&pending.value)?;
+        let step = totp::verify(&secret, &request.code, auth.now_ms());
+        let step = step.ok_or_else(|| field_invalid("code", "is not the current code"))?;
+        let user = User {
+            totp: true,
+            ..read.value.clone()
+        };
+        let mut transaction = Transaction::default();
+        transaction
+            .update(&read, &user)
+            .require_unchanged(&pending)
+            .delete::<SealedValue>(&pending.value.name)
+            .put(&vault.seal(&totp::secret_name(&caller.name), &secret))
+            .use_reserve();
+        Ok((transaction, step))
+    };
+    let step: u64 = auth
+        .context
+        .store
+        .write(call, (CONTROL_GROUP, &request.request_id), rule)
+        .await?;
+    auth.used_codes.consume(&caller.name, step);
+    Ok(v1::ConfirmTotpResponse {})
+}

@@ -1,0 +1,236 @@
+//! API keys: long-lived credentials with scopes, for programs.
+//!
+//! A key is [`PREFIX`], a hint and a random secret. Only the secret's hash is stored, and nothing
+//! that is stored allows deriving the secret. A retried or hedged `CreateApiKey` therefore cannot
+//! return the first attempt's secret. It adds a secret of its own to the same record instead.
+//!
+//! The hint is the store revision at which the secret was added, with a MAC. It grants nothing: it
+//! only tells a node that does not know the secret whether its replica is behind.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{already_exists, field_invalid, not_found, refusal};
+use requests::methods::Handlers;
+use requests::validate;
+use ring::hmac;
+use service_kit::{CONTROL_GROUP, Entity, Transaction};
+
+use crate::store::ApiKey;
+use crate::{Auth, jwt, tokens, users, v1};
+
+/// The scopes that an API key can have.
+pub const SCOPES: [&str; 10] = [
+    "agents:write",
+    "audit:read",
+    "cluster:read",
+    "cluster:write",
+    "conversations:write",
+    "events:read",
+    "supervisor:read",
+    "supervisor:write",
+    "webhooks:read",
+    "webhooks:write",
+];
+/// The start of every key, which secret scanners can search for.
+pub(crate) const PREFIX: &str = "antk_";
+const SECRET_BYTES: usize = 32;
+/// The length of a hint: a revision and a truncated MAC.
+const HINT_BYTES: usize = 16;
+/// Maximum number of attempts of one request that receive a secret.
+const SECRETS_MAX: usize = 16;
+/// The longest lifetime other than unlimited: ten years.
+const TTL_MS_MAX: u64 = 3_650 * 24 * 60 * 60 * 1_000;
+
+impl Entity for ApiKey {
+    const KIND: &'static str = "api_key";
+
+    fn id(&self) -> String {
+        self.name.clone()
+    }
+
+    fn index_keys(&self) -> Vec<String> {
+        self.hashes.clone()
+    }
+}
+
+/// Returns the caller that a key, without its prefix, identifies.
+pub(crate) fn authenticate(auth: &Auth, key: &str) -> Result<Principal, Refusal> {
+    let bytes = jwt::decode(key).filter(|bytes| bytes.len() == HINT_BYTES + SECRET_BYTES);
+    let bytes = bytes.ok_or_else(tokens::invalid)?;
+    let (given_hint, secret) = bytes.split_at(HINT_BYTES);
+    let snapshot = auth.context.store.local_control();
+    let Some(key) = snapshot.find::<ApiKey>(&jwt::sha256(secret))? else {
+        let revision = given_hint
+            .first_chunk()
+            .map_or(0, |bytes| u64::from_be_bytes(*bytes));
+        let is_newer = revision > snapshot.0.revision()
+            && jwt::secrets_match(hint(auth, revision), given_hint);
+        return Err(if is_newer {
+            tokens::node_behind()
+        } else {
+            tokens::invalid()
+        });
+    };
+    let key = key.value;
+    if key.expires_wall_ms != 0 && key.expires_wall_ms <= auth.now_ms() {
+        return Err(refusal(
+            ErrorReason::TokenExpired,
+            "the API key has expired; create a new one",
+        ));
+    }
+    Ok(Principal {
+        role: Role::Integration.into(),
+        name: key.name,
+        scopes: key.scopes,
+        expires_wall_ms: key.expires_wall_ms,
+        credential_id: key.id,
+        ..Principal::default()
+    })
+}
+
+fn hint(auth: &Auth, revision: u64) -> Vec<u8> {
+    let (_, key) = auth.context.keyring.derive_active("API key hints");
+    let mut hint = revision.to_be_bytes().to_vec();
+    let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), &hint);
+    hint.extend(tag.as_ref());
+    hint.truncate(HINT_BYTES);
+    hint
+}
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Auth>>) {
+    handlers.add::<v1::CreateApiKeyRequest>(|auth, request, call| {
+        Box::pin(create(auth, request, call))
+    });
+    handlers.add::<v1::ListApiKeysRequest>(|auth, request, _| Box::pin(list(auth, request)));
+    handlers.add::<v1::RevokeApiKeyRequest>(|auth, request, call| {
+        Box::pin(revoke(auth, request, call))
+    });
+}
+
+async fn create(
+    auth: &Auth,
+    request: &v1::CreateApiKeyRequest,
+    call: &ForwardCall,
+) -> Result<v1::CreateApiKeyResponse, Refusal> {
+    users::validate_name(&request.name)?;
+    let scopes: BTreeSet<String> = request.scopes.iter().cloned().collect();
+    if scopes.is_empty() || scopes.iter().any(|scope| !SCOPES.contains(&scope.as_str())) {
+        return Err(field_invalid(
+            "scopes",
+            format!("must be one or more of {}", SCOPES.join(", ")),
+        ));
+    }
+    if request.ttl_ms > TTL_MS_MAX {
+        return Err(field_invalid("ttl_ms", "must be at most ten years"));
+    }
+    let (secret, now_ms) = (auth.random::<SECRET_BYTES>(), auth.now_ms());
+    let hash = jwt::sha256(secret);
+    let key = ApiKey {
+        name: request.name.clone(),
+        scopes: scopes.into_iter().collect(),
+        created_wall_ms: now_ms,
+        expires_wall_ms: if request.ttl_ms == 0 {
+            0
+        } else {
+            now_ms + request.ttl_ms
+        },
+        created_by: service_kit::principal(call)?.label(),
+        id: auth.context.env.random.uuid(),
+        hashes: vec![hash.clone()],
+    };
+    let rule = || async {
+        if auth.get::<ApiKey>(&key.name).await?.is_some() {
+            return Err(already_exists(ApiKey::KIND, &key.name));
+        }
+        let mut transaction = Transaction::default();
+        transaction.create(&key);
+        Ok((transaction, key.id.clone()))
+    };
+    let id: String = auth
+        .context
+        .store
+        .write(call, (CONTROL_GROUP, &request.request_id), rule)
+        .await?;
+    // The key exists now, so a retryable failure must not claim that nothing was applied.
+    let revision = match add_secret(auth, (&key.name, &id), &hash).await {
+        Err(refused) if refused.retry_after_ms > 0 => Err(requests::errors::outcome_unknown()),
+        result => result,
+    }?;
+    let encoded = jwt::encode([hint(auth, revision), secret.to_vec()].concat());
+    Ok(v1::CreateApiKeyResponse {
+        key: format!("{PREFIX}{encoded}"),
+    })
+}
+
+/// Makes sure that the key with this name and ID accepts a secret, and returns a revision from
+/// which on it does.
+async fn add_secret(auth: &Auth, (name, id): (&str, &str), hash: &str) -> Result<u64, Refusal> {
+    for _ in 0..SECRETS_MAX {
+        let read = auth
+            .get::<ApiKey>(name)
+            .await?
+            .filter(|read| read.value.id == id);
+        let read = read.ok_or_else(|| not_found(ApiKey::KIND, name))?;
+        if read.value.hashes.iter().any(|known| known == hash) {
+            return Ok(read.revision);
+        }
+        if read.value.hashes.len() >= SECRETS_MAX {
+            break;
+        }
+        let (mut key, mut transaction) = (read.value.clone(), Transaction::default());
+        key.hashes.push(hash.to_owned());
+        transaction.update(&read, &key).use_reserve();
+        if let Some(revision) = auth
+            .context
+            .store
+            .commit(CONTROL_GROUP, transaction)
+            .await?
+        {
+            return Ok(revision);
+        }
+    }
+    Err(already_exists(ApiKey::KIND, name))
+}
+
+async fn list(
+    auth: &Auth,
+    request: &v1::ListApiKeysRequest,
+) -> Result<v1::ListApiKeysResponse, Refusal> {
+    let page = auth.list::<ApiKey>("", &request.page_token).await?;
+    let keys = page.items.into_iter().map(|key| v1::ApiKey {
+        name: key.value.name,
+        scopes: key.value.scopes,
+        created_wall_ms: key.value.created_wall_ms,
+        expires_wall_ms: key.value.expires_wall_ms,
+        created_by: key.value.created_by,
+    });
+    Ok(v1::ListApiKeysResponse {
+        keys: keys.collect(),
+        next_page_token: page.next_cursor,
+    })
+}
+
+async fn revoke(
+    auth: &Auth,
+    request: &v1::RevokeApiKeyRequest,
+    call: &ForwardCall,
+) -> Result<v1::RevokeApiKeyResponse, Refusal> {
+    let name = &request.name;
+    validate::name("name", name)?;
+    let rule = || async {
+        let read = auth
+            .get::<ApiKey>(name)
+            .await?
+            .ok_or_else(|| not_found(ApiKey::KIND, name))?;
+        let mut transaction = Transaction::default();
+        transaction.require_unchanged(&read).delete::<ApiKey>(name);
+        Ok((transaction, v1::RevokeApiKeyResponse {}))
+    };
+    auth.context
+        .store
+        .write(call, (CONTROL_GROUP, &request.request_id), rule)
+        .await
+}

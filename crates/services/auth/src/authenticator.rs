@@ -1,0 +1,103 @@
+//! Verifies the credential of every request, from this node's keyring and control replica alone.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ports::Authenticator;
+use proto_api::v1::{Principal, Refusal, Role};
+use records::Query;
+use service_kit::{CONTROL_GROUP, Entity as _};
+use tokio::sync::watch;
+
+use crate::store::{ApiKey, User};
+use crate::tokens::{self, Session, Subject};
+use crate::{Auth, DEV_TOKEN, api_keys};
+
+/// How often the keyring is checked for a rotation.
+const KEYRING_POLL: Duration = Duration::from_secs(1);
+
+impl Authenticator for Auth {
+    fn authenticate(&self, token: &str) -> Result<Principal, Refusal> {
+        if token == DEV_TOKEN && self.deps.dev_credentials {
+            return Ok(system_admin("system:dev", 0));
+        }
+        if let Some(key) = token.strip_prefix(api_keys::PREFIX) {
+            return api_keys::authenticate(self, key);
+        }
+        let claims = self.signer().verify(token, self.now_ms())?;
+        match claims.subject {
+            Subject::Recovery => Ok(system_admin("system:recovery", claims.expires_wall_ms)),
+            Subject::Visitor(visitor) => Ok(visitor.into_principal(claims.expires_wall_ms)),
+            Subject::Staff(session) => self.staff(session, claims.expires_wall_ms),
+        }
+    }
+
+    fn changes(&self) -> watch::Receiver<u64> {
+        self.changes.subscribe()
+    }
+}
+
+impl Auth {
+    /// Checks a session against the user's current record.
+    fn staff(&self, session: Session, expires_wall_ms: u64) -> Result<Principal, Refusal> {
+        let snapshot = self.context.store.local_control();
+        if snapshot.0.revision() < session.revision {
+            return Err(tokens::node_behind());
+        }
+        let user = snapshot.get::<User>(&session.user)?;
+        let user = user.ok_or_else(tokens::invalid)?.value;
+        let is_current = user.generation == session.generation || user.kept_session == session.id;
+        let is_ended = user
+            .ended_sessions
+            .iter()
+            .any(|ended| ended.id == session.id);
+        let is_allowed = !user.disabled && (!user.sample || self.deps.dev_credentials);
+        match is_current && !is_ended && is_allowed {
+            true => Ok(user.into_principal(session.id, expires_wall_ms)),
+            false => Err(tokens::invalid()),
+        }
+    }
+}
+
+/// Returns an admin without a record. User names cannot contain a colon, so no user has its name.
+fn system_admin(name: &str, expires_wall_ms: u64) -> Principal {
+    Principal {
+        role: Role::Admin.into(),
+        name: name.to_owned(),
+        credential_id: name.to_owned(),
+        expires_wall_ms,
+        ..Principal::default()
+    }
+}
+
+/// Returns a task that notifies subscribers whenever a user, an API key or the active cluster key
+/// changes after this call, until the node stops.
+pub(crate) fn announce_changes(auth: Arc<Auth>) -> impl Future<Output = ()> {
+    let replica = auth.context.store.replica(CONTROL_GROUP);
+    let mut revisions = replica.map_or_else(|| watch::channel(0).1, |replica| replica.revisions());
+    let mut seen_revision = auth.context.store.local_control().0.revision();
+    let mut seen_key = auth.context.keyring.active();
+    async move {
+        loop {
+            tokio::select! {
+                biased;
+                () = auth.context.stop.cancelled() => return,
+                () = platform::changed(&mut revisions) => {}
+                () = tokio::time::sleep(KEYRING_POLL) => {}
+            }
+            let records = auth.context.store.local_control().0;
+            let key = auth.context.keyring.active();
+            let has_changed = |kind: &str| {
+                let result = records.query(&Query::Changes {
+                    kind: kind.to_owned(),
+                    after: seen_revision,
+                });
+                result.truncated || !result.changed.is_empty()
+            };
+            if key != seen_key || has_changed(User::KIND) || has_changed(ApiKey::KIND) {
+                auth.changes.send_modify(|count| *count += 1);
+            }
+            (seen_revision, seen_key) = (records.revision(), key);
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Hashes and verifies passwords with Argon2id.
+//!
+//! Invariant: a node computes one hash at a time, so other work on the compute pool waits for at
+//! most one hash however many sign-ins arrive.
+
+use std::sync::Arc;
+
+use argon2::{Algorithm, Argon2, Params, Version};
+use platform::Env;
+use proto_api::v1::Refusal;
+use requests::errors::{exhausted, field_invalid, internal};
+use requests::validate;
+use tokio::sync::Semaphore;
+
+use crate::jwt::secrets_match;
+use crate::store::PasswordHash;
+
+/// The memory cost in KiB and the number of passes that OWASP recommends for one lane.
+const MEMORY_KIB: u32 = 19 * 1024;
+const ITERATIONS: u32 = 2;
+const SALT_BYTES: usize = 16;
+const HASH_BYTES: usize = 32;
+/// Maximum number of waiting hashes. At about 30 ms each, the last one waits two seconds.
+const WAITING_MAX: usize = 64;
+/// The minimum length of a password (NIST SP 800-63B).
+const CHARS_MIN: usize = 8;
+/// The maximum length of a password.
+pub(crate) const BYTES_MAX: usize = 1024;
+
+/// Computes password hashes with bounded concurrency.
+pub(crate) struct Hasher {
+    env: Env,
+    waiting: Semaphore,
+    running: Arc<Semaphore>,
+}
+
+impl Hasher {
+    pub(crate) fn new(env: &Env) -> Self {
+        Self {
+            env: env.clone(),
+            waiting: Semaphore::new(WAITING_MAX),
+            running: Arc::new(Semaphore::new(1)),
+        }
+    }
+
+    /// Validates the new password in the request's `field`, and hashes it with a random salt.
+    pub(crate) async fn hash(
+        &self,
+        field: &'static str,
+        password: &str,
+    ) -> Result<PasswordHash, Refusal> {
+        validate::max_bytes(field, password, BYTES_MAX)?;
+        if password.chars().count() < CHARS_MIN {
+            return Err(field_invalid(
+                field,
+                format!("must have at least {CHARS_MIN} characters"),
+            ));
+        }
+        let mut hashed = self.new_parameters();
+        hashed.hash = self.compute(password, hashed.clone()).await?.into();
+        Ok(hashed)
+    }
+
+    /// Returns true if `password` matches. Without a stored hash, it does the same work and returns
+    /// false, so that the response time does not reveal which users exist.
+    pub(crate) async fn verify(
+        &self,
+        password: &str,
+        stored: Option<&PasswordHash>,
+    ) -> Result<bool, Refusal> {
+        let parameters = stored.cloned().unwrap_or_else(|| self.new_parameters());
+        let hash = self.compute(password, parameters).await?;
+        Ok(stored.is_some_and(|stored| secrets_match(&stored.hash, hash)))
+    }
+
+    fn new_parameters(&self) -> PasswordHash {
+        let mut salt = vec![0; SALT_BYTES];
+        self.env.random.fill(&mut salt);
+        PasswordHash {
+            memory_kib: MEMORY_KIB,
+            iterations: ITERATIONS,
+            salt: salt.into(),
+            ..PasswordHash::default()
+        }
+    }
+
+    async fn compute(&self, password: &str, parameters: PasswordHash) -> Result<Vec<u8>, Refusal> {
+        let busy = || exhausted("password checks in progress", WAITING_MAX);
+        let _waiting = self.waiting.try_acquire().map_err(|_| busy())?;
+        let running = self
+            .running
+            .clone()
+            .acquire_owned()
+            .await
+            .map_err(|_| busy())?;
+        let password = password.to_owned();
+        let job = move || -> Result<Vec<u8>, argon2::Error> {
+            // The job holds the permit, because it keeps running if the client disconnects.
+            let _running = running;
+            let params = Params::new(parameters.memory_kib, parameters.iterations, 1, None)?;
+            let mut hash = vec![0; HASH_BYTES];
+            Argon2::new(Algorithm::Argon2id, Version::V0x13, params).hash_password_into(
+                password.as_bytes(),
+                &parameters.salt,
+                &mut hash,
+            )?;
+            Ok(hash)
+        };
+        let hash = self.env.compute.run(job).await;
+        hash.map_err(|error| internal(format!("cannot hash a password: {error}")))
+    }
+}

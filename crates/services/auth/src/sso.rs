@@ -1,0 +1,210 @@
+//! Single sign-on: turns an identity from the OpenID Connect provider into a staff session.
+//!
+//! The first sign-in creates a user who is bound to the provider's issuer and subject. A later one
+//! writes only if the user's role or display name has changed, and otherwise needs no quorum.
+//!
+//! Invariant: an identity never takes over another user's name or agent.
+
+use std::sync::Arc;
+
+use proto_api::v1::{ErrorReason, Refusal, Role};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{field_invalid, internal, permission_denied, refusal, unauthenticated};
+use requests::methods::Handlers;
+use requests::{limits, normalize, validate};
+use service_kit::{CONTROL_GROUP, Stored, Transaction};
+
+use crate::oidc::{Attempt, Identity, Provider};
+use crate::store::User;
+use crate::{Auth, LEADER_WAIT, jwt, secrets, users, v1};
+
+/// How long the user has to sign in at the provider.
+const ATTEMPT_MS: u64 = 10 * 60 * 1_000;
+/// Maximum length of a redirect URI, and of a code.
+const PARAMETER_BYTES_MAX: usize = 4 * 1024;
+/// How often the user's record is written before the sign-in fails with `CONFLICT`.
+const WRITES_MAX: usize = 3;
+const CLIENT_SECRET: &str = "oidc-client-secret";
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Auth>>) {
+    handlers.add::<v1::StartSsoRequest>(|auth, request, _| Box::pin(start(auth, request)));
+    handlers
+        .add::<v1::FinishSsoRequest>(|auth, request, call| Box::pin(finish(auth, request, call)));
+}
+
+fn provider(auth: &Auth) -> Result<&Provider, Refusal> {
+    let disabled = || {
+        refusal(
+            ErrorReason::NotAllowed,
+            "single sign-on is not configured; sign in with a password",
+        )
+    };
+    auth.provider.as_ref().ok_or_else(disabled)
+}
+
+/// Returns the name under which attempts are encrypted.
+fn sealing_name(auth: &Auth) -> String {
+    format!("sso attempt of {}", auth.context.cluster_id)
+}
+
+async fn start(
+    auth: &Auth,
+    request: &v1::StartSsoRequest,
+) -> Result<v1::StartSsoResponse, Refusal> {
+    let provider = provider(auth)?;
+    validate::max_bytes("redirect_uri", &request.redirect_uri, PARAMETER_BYTES_MAX)?;
+    if url::Url::parse(&request.redirect_uri).is_err() {
+        return Err(field_invalid("redirect_uri", "must be an absolute URL"));
+    }
+    let attempt = Attempt {
+        state: jwt::encode(auth.random::<16>()),
+        nonce: jwt::encode(auth.random::<16>()),
+        verifier: jwt::encode(auth.random::<32>()),
+        redirect_uri: request.redirect_uri.clone(),
+        expires_wall_ms: auth.now_ms() + ATTEMPT_MS,
+    };
+    let authorization_url = provider.authorization_url(&attempt).await?;
+    let plaintext = serde_json::to_vec(&attempt).map_err(|error| internal(error.to_string()))?;
+    let sealed = auth.context.vault.seal(&sealing_name(auth), &plaintext);
+    Ok(v1::StartSsoResponse {
+        authorization_url,
+        attempt: jwt::encode(sealed.ciphertext),
+    })
+}
+
+fn open_attempt(auth: &Auth, request: &v1::FinishSsoRequest) -> Option<Attempt> {
+    let sealed = jwt::decode(&request.attempt)?;
+    let plaintext = auth
+        .context
+        .keyring
+        .open(&sealing_name(auth), &sealed)
+        .ok()?;
+    let attempt: Attempt = serde_json::from_slice(&plaintext).ok()?;
+    let is_valid = jwt::secrets_match(&attempt.state, &request.state)
+        && auth.now_ms() < attempt.expires_wall_ms;
+    is_valid.then_some(attempt)
+}
+
+async fn finish(
+    auth: &Auth,
+    request: &v1::FinishSsoRequest,
+    call: &ForwardCall,
+) -> Result<v1::FinishSsoResponse, Refusal> {
+    let provider = provider(auth)?;
+    validate::max_bytes("code", &request.code, PARAMETER_BYTES_MAX)?;
+    let mismatch =
+        || unauthenticated("the attempt has expired or does not match the state; sign in again");
+    let attempt = open_attempt(auth, request).ok_or_else(mismatch)?;
+    // The user is not known yet, so failures count against the attempt and the address.
+    let charge = auth
+        .throttle
+        .admit(&format!("sso:{}", attempt.state), &call.client_address)?;
+    let secret = auth
+        .open_available(&secrets::sealed_name(CLIENT_SECRET))
+        .await?;
+    let identity = provider
+        .redeem((&attempt, &request.code), secret, auth.now_ms())
+        .await;
+    let (name, user) = match identity {
+        Ok(identity) => (user_name(&identity), admit(auth, provider, &identity).await),
+        Err(refused) => (String::new(), Err(refused)),
+    };
+    if user.is_ok() {
+        auth.throttle.settle(charge, &user);
+    }
+    let name = user.as_ref().map_or(&name, |user| &user.value.name);
+    auth.audit(call, "AuthService.FinishSso", name, user.as_ref().err())
+        .await;
+    let (token, principal) = auth.start_session(user?);
+    Ok(v1::FinishSsoResponse {
+        token,
+        principal: Some(principal),
+    })
+}
+
+/// Returns the name that a new user with this identity gets.
+fn user_name(identity: &Identity) -> String {
+    let replace = |character: char| match users::is_name_character(character) {
+        true => character.to_ascii_lowercase(),
+        false => '-',
+    };
+    identity
+        .user_name
+        .chars()
+        .take(limits::SHORT_BYTES_MAX)
+        .map(replace)
+        .collect()
+}
+
+/// Returns the up-to-date record of the user with this identity, and creates it if necessary.
+async fn admit(
+    auth: &Auth,
+    provider: &Provider,
+    identity: &Identity,
+) -> Result<Stored<User>, Refusal> {
+    let no_role =
+        || permission_denied("none of your groups at the identity provider has a role here");
+    let role = identity.role.ok_or_else(no_role)?;
+    let store = &auth.context.store;
+    let key = format!(
+        "sso/{}",
+        jwt::sha256(format!("{}\0{}", provider.config.issuer, identity.subject))
+    );
+    for _ in 0..WRITES_MAX {
+        let read = match tokio::time::timeout(LEADER_WAIT, store.find::<User>(CONTROL_GROUP, &key))
+            .await
+        {
+            Ok(Ok(read)) => read,
+            _ => store.local_control().find(&key)?,
+        };
+        let new_user = || User {
+            name: user_name(identity),
+            sso_identity: key.clone(),
+            created_wall_ms: auth.now_ms(),
+            ..User::default()
+        };
+        let mut user = read
+            .as_ref()
+            .map_or_else(new_user, |read| read.value.clone());
+        if user.disabled {
+            return Err(permission_denied(format!("user {} is disabled", user.name)));
+        }
+        user.set_role(role);
+        user.display_name = normalize::metadata(&identity.display_name);
+        user.display_name.truncate(
+            user.display_name
+                .floor_char_boundary(limits::SHORT_BYTES_MAX),
+        );
+        if role == Role::Agent && user.agent.is_empty() && is_agent_free(auth, &user.name).await? {
+            user.agent = user.name.clone();
+        }
+        let transaction = match read {
+            Some(read) if read.value == user => return Ok(read),
+            Some(read) => {
+                let mut transaction = Transaction::default();
+                user.save(transaction.require_unchanged(&read));
+                transaction.use_reserve();
+                transaction
+            }
+            None => users::insert(auth, &user).await?,
+        };
+        if let Some(revision) = store.commit(CONTROL_GROUP, transaction).await? {
+            return Ok(Stored {
+                value: user,
+                revision,
+            });
+        }
+    }
+    let message = "the user was changed during the sign-in; sign in again";
+    Err(refusal(ErrorReason::Conflict, message))
+}
+
+async fn is_agent_free(auth: &Auth, agent: &str) -> Result<bool, Refusal> {
+    let key = users::agent_key(agent);
+    Ok(auth
+        .context
+        .store
+        .find::<User>(CONTROL_GROUP, &key)
+        .await?
+        .is_none())
+}

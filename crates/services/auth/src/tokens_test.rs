@@ -1,0 +1,165 @@
+//! Tests of signed tokens and of customer identity.
+
+use proto_api::v1::ErrorReason::{FieldInvalid, TokenExpired, Unauthenticated};
+use proto_api::v1::Refusal;
+use serde_json::{Value, json};
+
+use crate::fixture_test::{Node, reason};
+use crate::{jwt, recovery_token, v1};
+
+const SECRET: &str = "0123456789abcdef0123456789abcdef";
+
+fn admin_token(node: &Node) -> String {
+    let expires_wall_ms = node.context.env.clock.now_ms() + 1_000;
+    recovery_token(
+        &node.context.keyring,
+        &node.context.cluster_id,
+        expires_wall_ms,
+    )
+}
+
+async fn visit(
+    node: &Node,
+    account: &str,
+    (identity_jwt, previous_token): (&str, &str),
+) -> Result<v1::CreateVisitorTokenResponse, Refusal> {
+    let request = v1::CreateVisitorTokenRequest {
+        account: account.into(),
+        identity_jwt: identity_jwt.into(),
+        previous_token: previous_token.into(),
+    };
+    node.call(request).await
+}
+
+async fn node_with_identity_secret() -> Node {
+    let node = Node::start(1, false).await;
+    let set = v1::SetSecretRequest {
+        name: "identity-web".into(),
+        value: SECRET.into(),
+        ..Default::default()
+    };
+    node.call(set).await.unwrap();
+    node
+}
+
+fn identity(claims: &Value) -> String {
+    jwt::sign("", SECRET.as_bytes(), claims)
+}
+
+#[tokio::test]
+async fn malformed_unsigned_foreign_and_expired_tokens_are_refused() {
+    let node = Node::start(1, false).await;
+    let token = admin_token(&node);
+    assert_eq!(
+        node.authenticator.authenticate(&token).unwrap().name,
+        "system:recovery"
+    );
+    let parts: Vec<&str> = token.split('.').collect();
+    let header = String::from_utf8(jwt::decode(parts[0]).unwrap()).unwrap();
+    let unsigned = format!(
+        "{}.{}.",
+        jwt::encode(header.replace("HS256", "none")),
+        parts[1]
+    );
+    let visitor = visit(&node, "web", ("", "")).await.unwrap().token;
+    let spliced = visitor.replace(visitor.split('.').nth(1).unwrap(), parts[1]);
+    let foreign = admin_token(&Node::start(2, false).await);
+    let truncated = (0..token.len()).map(|length| &token[..length]);
+    for bad in truncated.chain([
+        "dev",
+        "antk_",
+        unsigned.as_str(),
+        spliced.as_str(),
+        foreign.as_str(),
+    ]) {
+        assert_eq!(node.refusal(bad), Some(Unauthenticated), "{bad}");
+    }
+    node.clock.advance_ms(1_000);
+    assert_eq!(node.refusal(&token), Some(TokenExpired));
+}
+
+#[tokio::test]
+async fn rotation_revokes_old_tokens_and_a_distributed_key_is_accepted_before_activation() {
+    let (node, peer) = (Node::start(1, false).await, Node::start(1, false).await);
+    let old = admin_token(&node);
+    node.context.keyring.insert(2, [7; 32]);
+    peer.context.keyring.insert(2, [7; 32]);
+    node.context.keyring.activate(2).unwrap();
+    assert_eq!(node.refusal(&old), Some(Unauthenticated));
+    assert_eq!(peer.refusal(&admin_token(&node)), None);
+}
+
+#[tokio::test]
+async fn only_an_anonymous_token_of_the_same_account_is_renewed() {
+    let node = Node::start(1, false).await;
+    let first = visit(&node, "web", ("", "")).await.unwrap();
+    let renewed = visit(&node, "web", ("", &first.token)).await.unwrap();
+    assert_eq!(renewed.principal, first.principal);
+    assert_ne!(
+        visit(&node, "web", ("", "")).await.unwrap().principal,
+        first.principal
+    );
+    assert_eq!(
+        reason(visit(&node, "app", ("", &first.token)).await),
+        Some(Unauthenticated)
+    );
+    assert_eq!(
+        reason(visit(&node, "web", ("", &admin_token(&node))).await),
+        Some(Unauthenticated)
+    );
+}
+
+#[tokio::test]
+async fn verified_customer_has_a_normalized_id_and_attributes() {
+    let node = node_with_identity_secret().await;
+    let claims =
+        json!({"sub": " Jo@Example.COM", "exp": 4e9, "attributes": {"vip": 2, "tag": ["a", "b"]}});
+    let token = visit(&node, "web", (&identity(&claims), ""))
+        .await
+        .unwrap()
+        .token;
+    let customer = node.authenticator.authenticate(&token).unwrap();
+    assert_eq!(
+        (
+            customer.name.as_str(),
+            customer.verified,
+            customer.attributes.len()
+        ),
+        ("jo@example.com", true, 3)
+    );
+    assert_eq!(
+        reason(visit(&node, "web", ("", &token)).await),
+        Some(Unauthenticated)
+    );
+    assert_eq!(
+        reason(visit(&node, "app", (&identity(&claims), "")).await),
+        Some(Unauthenticated)
+    );
+}
+
+#[tokio::test]
+async fn invalid_identities_are_refused() {
+    let node = node_with_identity_secret().await;
+    for (token, expected) in [
+        (identity(&json!({"sub": "jo"})), Unauthenticated),
+        (identity(&json!({"sub": "jo", "exp": 1})), TokenExpired),
+        (
+            identity(&json!({"sub": "jo", "exp": 4e9, "nbf": 3e9})),
+            Unauthenticated,
+        ),
+        (
+            identity(&json!({"sub": " anonymous:1", "exp": 4e9})),
+            FieldInvalid,
+        ),
+        (
+            jwt::sign("", b"guess", &json!({"sub": "jo", "exp": 4e9})),
+            Unauthenticated,
+        ),
+    ] {
+        assert_eq!(
+            reason(visit(&node, "web", (&token, "")).await),
+            Some(expected),
+            "{token}"
+        );
+    }
+}

@@ -1,0 +1,448 @@
+//! Staff users, and how admins manage them.
+//!
+//! Invariant: no admin's change leaves the cluster without an enabled admin.
+
+use std::sync::Arc;
+
+use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{already_exists, field_invalid, not_found, refusal, unauthenticated};
+use requests::methods::Handlers;
+use requests::validate;
+use service_kit::{CONTROL_GROUP, Entity, Scan, SealedValue, Transaction};
+
+use crate::store::{PasswordHash, SetupDone, User};
+use crate::{Auth, DEV_TOKEN, jwt, samples, setup_token, totp, v1};
+
+/// The index key of enabled admins.
+const ADMINS: &str = "admins";
+/// The ID of the only [`SetupDone`] record.
+const SETUP_ID: &str = "cluster";
+/// Maximum number of sites, and of queues, that a supervisor can be limited to.
+const LIMITS_MAX: usize = 64;
+
+impl Entity for User {
+    const KIND: &'static str = "user";
+
+    fn id(&self) -> String {
+        self.name.clone()
+    }
+
+    fn index_keys(&self) -> Vec<String> {
+        let admin = self.is_enabled_admin().then(|| ADMINS.to_owned());
+        let agent = (!self.agent.is_empty()).then(|| agent_key(&self.agent));
+        admin.into_iter().chain(agent).collect()
+    }
+
+    fn unique_keys(&self) -> Vec<String> {
+        Vec::from_iter((!self.sso_identity.is_empty()).then(|| self.sso_identity.clone()))
+    }
+}
+
+impl Entity for SetupDone {
+    const KIND: &'static str = "setup_done";
+
+    fn id(&self) -> String {
+        SETUP_ID.to_owned()
+    }
+}
+
+/// Returns the index key of the users who work as `agent`.
+pub(crate) fn agent_key(agent: &str) -> String {
+    format!("agent/{agent}")
+}
+
+impl User {
+    fn is_enabled_admin(&self) -> bool {
+        self.role() == Role::Admin && !self.disabled
+    }
+
+    /// Adds the record to a transaction. Saving an admin also invalidates the setup token.
+    pub(crate) fn save(&self, transaction: &mut Transaction) {
+        transaction.put(self);
+        if self.role() == Role::Admin {
+            transaction.put(&SetupDone {});
+        }
+    }
+
+    pub(crate) fn revoke_tokens(&mut self) {
+        self.generation += 1;
+        self.kept_session.clear();
+        self.ended_sessions.clear();
+    }
+
+    pub(crate) fn set_password(&mut self, password: PasswordHash) {
+        (self.password, self.sample) = (Some(password), false);
+        self.revoke_tokens();
+    }
+
+    /// Refuses a user whose credentials the identity provider manages.
+    pub(crate) fn require_local(&self) -> Result<(), Refusal> {
+        if self.sso_identity.is_empty() {
+            return Ok(());
+        }
+        let message = format!(
+            "user {} signs in through the identity provider and has no password",
+            self.name
+        );
+        Err(refusal(ErrorReason::NotAllowed, message))
+    }
+
+    /// Validates and sets the role, the agent, and the limits to sites and queues.
+    fn assign(&mut self, role: Role, agent: &str, limits: [&[String]; 2]) -> Result<(), Refusal> {
+        if !matches!(role, Role::Agent | Role::Supervisor | Role::Admin) {
+            return Err(field_invalid("role", "must be agent, supervisor or admin"));
+        }
+        validate::name_or_empty("agent", agent)?;
+        for (field, names) in ["sites", "queues"].into_iter().zip(limits) {
+            if !names.is_empty() && role != Role::Supervisor {
+                return Err(field_invalid(field, "can be set only for a supervisor"));
+            }
+            if names.len() > LIMITS_MAX {
+                return Err(field_invalid(
+                    field,
+                    format!("must have at most {LIMITS_MAX} entries"),
+                ));
+            }
+            names
+                .iter()
+                .try_for_each(|name| validate::name(field, name))?;
+        }
+        self.set_role(role);
+        self.agent = match (role, agent) {
+            (Role::Agent, "") => self.name.clone(),
+            _ => agent.to_owned(),
+        };
+        [self.sites, self.queues] = limits.map(<[String]>::to_vec);
+        Ok(())
+    }
+
+    pub(crate) fn into_principal(self, credential_id: String, expires_wall_ms: u64) -> Principal {
+        // A user of single sign-on keeps their limits while the provider gives them another role.
+        let (sites, queues) = match self.role() {
+            Role::Supervisor => (self.sites, self.queues),
+            _ => Default::default(),
+        };
+        Principal {
+            role: self.role,
+            name: self.name,
+            display_name: self.display_name,
+            agent: self.agent,
+            sites,
+            queues,
+            expires_wall_ms,
+            credential_id,
+            ..Principal::default()
+        }
+    }
+}
+
+impl From<User> for v1::User {
+    fn from(user: User) -> Self {
+        Self {
+            name: user.name,
+            role: user.role,
+            display_name: user.display_name,
+            agent: user.agent,
+            sites: user.sites,
+            queues: user.queues,
+            disabled: user.disabled,
+            totp: user.totp,
+            sso: !user.sso_identity.is_empty(),
+            created_wall_ms: user.created_wall_ms,
+        }
+    }
+}
+
+/// Returns true if the name of a user or an API key may contain this character.
+pub(crate) fn is_name_character(character: char) -> bool {
+    character.is_ascii_alphanumeric() || "._-@+".contains(character)
+}
+
+/// Validates the name of a new user or API key.
+pub(crate) fn validate_name(name: &str) -> Result<(), Refusal> {
+    validate::name("name", name)?;
+    match name.chars().all(is_name_character) {
+        true => Ok(()),
+        false => Err(field_invalid(
+            "name",
+            "may contain only ASCII letters, digits and . _ - @ +",
+        )),
+    }
+}
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Auth>>) {
+    handlers.add::<v1::CreateFirstAdminRequest>(|auth, request, call| {
+        Box::pin(create_first_admin(auth, request, call))
+    });
+    handlers.add::<v1::AddUserRequest>(|auth, request, call| Box::pin(add(auth, request, call)));
+    handlers.add::<v1::ListUsersRequest>(|auth, request, _| Box::pin(list(auth, request)));
+    handlers.add::<v1::DisableUserRequest>(|auth, request, call| {
+        Box::pin(disable(auth, request, call))
+    });
+    handlers
+        .add::<v1::EnableUserRequest>(|auth, request, call| Box::pin(enable(auth, request, call)));
+    handlers.add::<v1::SetUserRoleRequest>(|auth, request, call| {
+        Box::pin(set_role(auth, request, call))
+    });
+    handlers.add::<v1::ResetPasswordRequest>(|auth, request, call| {
+        Box::pin(reset_password(auth, request, call))
+    });
+    handlers.add::<v1::ResetTotpRequest>(|auth, request, call| {
+        Box::pin(reset_totp(auth, request, call))
+    });
+}
+
+/// Validates a new user and hashes their password.
+async fn new_user(auth: &Auth, request: &v1::AddUserRequest) -> Result<User, Refusal> {
+    validate_name(&request.name)?;
+    validate::name_or_empty("display_name", &request.display_name)?;
+    let mut user = User {
+        name: request.name.clone(),
+        display_name: request.display_name.clone(),
+        created_wall_ms: auth.now_ms(),
+        sample: auth.deps.dev_credentials && request.password == DEV_TOKEN,
+        ..User::default()
+    };
+    user.assign(
+        request.role(),
+        &request.agent,
+        [&request.sites, &request.queues],
+    )?;
+    if !user.sample {
+        user.password = Some(auth.hasher.hash("password", &request.password).await?);
+    }
+    Ok(user)
+}
+
+/// Returns the transaction that creates a user whose name is free.
+pub(crate) async fn insert(auth: &Auth, user: &User) -> Result<Transaction, Refusal> {
+    if auth.get::<User>(&user.name).await?.is_some() {
+        return Err(already_exists(User::KIND, &user.name));
+    }
+    let mut transaction = Transaction::default();
+    user.save(transaction.require_absent::<User>(&user.name));
+    Ok(transaction)
+}
+
+async fn add(
+    auth: &Auth,
+    request: &v1::AddUserRequest,
+    call: &ForwardCall,
+) -> Result<v1::AddUserResponse, Refusal> {
+    let user = new_user(auth, request).await?;
+    let rule = || async {
+        let response = v1::AddUserResponse {
+            user: Some(user.clone().into()),
+        };
+        Ok((insert(auth, &user).await?, response))
+    };
+    auth.context
+        .store
+        .write(call, (CONTROL_GROUP, &request.request_id), rule)
+        .await
+}
+
+async fn create_first_admin(
+    auth: &Auth,
+    request: &v1::CreateFirstAdminRequest,
+    call: &ForwardCall,
+) -> Result<v1::CreateFirstAdminResponse, Refusal> {
+    let refused = || {
+        unauthenticated(
+            "the setup token is wrong or the cluster already has an admin; to regain access, run `antiphon token admin` on a node",
+        )
+    };
+    let expected = setup_token(&auth.context.keyring, &auth.context.cluster_id);
+    if !jwt::secrets_match(expected, &request.setup_token) {
+        return Err(refused());
+    }
+    let admin = v1::AddUserRequest {
+        name: request.name.clone(),
+        role: Role::Admin.into(),
+        password: request.password.clone(),
+        display_name: request.display_name.clone(),
+        ..v1::AddUserRequest::default()
+    };
+    let rule = || async {
+        if auth.get::<SetupDone>(SETUP_ID).await?.is_some() {
+            return Err(refused());
+        }
+        let user = new_user(auth, &admin).await?;
+        let mut transaction = insert(auth, &user).await?;
+        transaction.require_absent::<SetupDone>(SETUP_ID);
+        Ok((
+            transaction,
+            v1::CreateFirstAdminResponse {
+                user: Some(user.into()),
+            },
+        ))
+    };
+    let response = auth
+        .context
+        .store
+        .write(call, (CONTROL_GROUP, &request.request_id), rule)
+        .await?;
+    auth.audit(call, "UserService.CreateFirstAdmin", &request.name, None)
+        .await;
+    Ok(response)
+}
+
+async fn list(
+    auth: &Auth,
+    request: &v1::ListUsersRequest,
+) -> Result<v1::ListUsersResponse, Refusal> {
+    samples::create(auth).await?;
+    let page = auth.list::<User>("", &request.page_token).await?;
+    Ok(v1::ListUsersResponse {
+        users: page
+            .items
+            .into_iter()
+            .map(|user| user.value.into())
+            .collect(),
+        next_page_token: page.next_cursor,
+    })
+}
+
+/// Applies `change` to a user. The change may use the reserved headroom, so that an admin can take
+/// rights away while the store is full.
+async fn update(
+    auth: &Auth,
+    call: &ForwardCall,
+    (request_id, name): (&str, &str),
+    change: impl Fn(&mut User, &mut Transaction) -> Result<(), Refusal>,
+) -> Result<Option<v1::User>, Refusal> {
+    validate::name("name", name)?;
+    let store = &auth.context.store;
+    let rule = || async {
+        let read = auth
+            .get::<User>(name)
+            .await?
+            .ok_or_else(|| not_found(User::KIND, name))?;
+        let (mut user, mut transaction) = (read.value.clone(), Transaction::default());
+        change(&mut user, &mut transaction)?;
+        if read.value.is_enabled_admin() && !user.is_enabled_admin() {
+            let scan = Scan {
+                limit: 2,
+                ..Scan::index_key(User::KIND, ADMINS)
+            };
+            let admins = store.scan::<User>(CONTROL_GROUP, scan).await?.items;
+            let Some(other) = admins.iter().find(|admin| admin.value.name != name) else {
+                let message = format!("{name} is the last enabled admin; add another admin first");
+                return Err(refusal(ErrorReason::NotAllowed, message));
+            };
+            transaction.require_unchanged(other);
+        }
+        user.save(transaction.require_unchanged(&read));
+        transaction.use_reserve();
+        Ok((transaction, v1::User::from(user)))
+    };
+    store
+        .write(call, (CONTROL_GROUP, request_id), rule)
+        .await
+        .map(Some)
+}
+
+async fn disable(
+    auth: &Auth,
+    request: &v1::DisableUserRequest,
+    call: &ForwardCall,
+) -> Result<v1::DisableUserResponse, Refusal> {
+    let updated = update(
+        auth,
+        call,
+        (&request.request_id, &request.name),
+        |user, _| {
+            user.disabled = true;
+            user.revoke_tokens();
+            Ok(())
+        },
+    );
+    Ok(v1::DisableUserResponse {
+        user: updated.await?,
+    })
+}
+
+async fn enable(
+    auth: &Auth,
+    request: &v1::EnableUserRequest,
+    call: &ForwardCall,
+) -> Result<v1::EnableUserResponse, Refusal> {
+    let updated = update(
+        auth,
+        call,
+        (&request.request_id, &request.name),
+        |user, _| {
+            user.disabled = false;
+            Ok(())
+        },
+    );
+    Ok(v1::EnableUserResponse {
+        user: updated.await?,
+    })
+}
+
+async fn set_role(
+    auth: &Auth,
+    request: &v1::SetUserRoleRequest,
+    call: &ForwardCall,
+) -> Result<v1::SetUserRoleResponse, Refusal> {
+    let updated = update(
+        auth,
+        call,
+        (&request.request_id, &request.name),
+        |user, _| {
+            user.assign(
+                request.role(),
+                &request.agent,
+                [&request.sites, &request.queues],
+            )
+        },
+    );
+    Ok(v1::SetUserRoleResponse {
+        user: updated.await?,
+    })
+}
+
+async fn reset_password(
+    auth: &Auth,
+    request: &v1::ResetPasswordRequest,
+    call: &ForwardCall,
+) -> Result<v1::ResetPasswordResponse, Refusal> {
+    let password = auth.hasher.hash("password", &request.password).await?;
+    let updated = update(
+        auth,
+        call,
+        (&request.request_id, &request.name),
+        |user, _| {
+            user.require_local()?;
+            user.set_password(password.clone());
+            Ok(())
+        },
+    );
+    Ok(v1::ResetPasswordResponse {
+        user: updated.await?,
+    })
+}
+
+async fn reset_totp(
+    auth: &Auth,
+    request: &v1::ResetTotpRequest,
+    call: &ForwardCall,
+) -> Result<v1::ResetTotpResponse, Refusal> {
+    let updated = update(
+        auth,
+        call,
+        (&request.request_id, &request.name),
+        |user, transaction| {
+            user.totp = false;
+            user.revoke_tokens();
+            transaction.delete::<SealedValue>(&totp::secret_name(&user.name));
+            transaction.delete::<SealedValue>(&totp::pending_name(&user.name));
+            Ok(())
+        },
+    );
+    Ok(v1::ResetTotpResponse {
+        user: updated.await?,
+    })
+}

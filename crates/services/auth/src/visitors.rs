@@ -1,0 +1,197 @@
+//! Visitor tokens, which identify one customer on one channel account.
+//!
+//! Invariant: anonymous customers have random IDs that start with [`ANONYMOUS_PREFIX`], and no
+//! verified customer does. Issuing a token writes nothing.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use proto_api::v1::{CustomerAttribute, ErrorReason, OpenRequest, Principal, Refusal, Role};
+use requests::errors::{field_invalid, refusal, unauthenticated};
+use requests::methods::Handlers;
+use requests::{normalize, validate};
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::jwt::{self, Unverified};
+use crate::tokens::{Claims, Subject, Visitor};
+use crate::{Auth, secrets, v1};
+
+const ANONYMOUS_PREFIX: &str = "anonymous:";
+/// Maximum length of a token, which must fit into the 8 KiB of a request's headers.
+const TOKEN_BYTES_MAX: usize = 4 * 1024;
+const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+
+/// The claims of the JWT with which a company's backend identifies a customer.
+#[derive(Deserialize)]
+struct Identity {
+    sub: String,
+    exp: f64,
+    nbf: Option<f64>,
+    name: Option<String>,
+    attributes: Option<BTreeMap<String, Value>>,
+}
+
+impl Visitor {
+    pub(crate) fn into_principal(self, expires_wall_ms: u64) -> Principal {
+        let attributes = self.attributes.into_iter();
+        Principal {
+            role: Role::Customer.into(),
+            name: self.customer,
+            display_name: self.display_name,
+            account: self.account,
+            verified: self.verified,
+            attributes: attributes
+                .map(|(name, value)| CustomerAttribute { name, value })
+                .collect(),
+            expires_wall_ms,
+            ..Principal::default()
+        }
+    }
+}
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Auth>>) {
+    handlers
+        .add::<v1::CreateVisitorTokenRequest>(|auth, request, _| Box::pin(create(auth, request)));
+}
+
+async fn create(
+    auth: &Auth,
+    request: &v1::CreateVisitorTokenRequest,
+) -> Result<v1::CreateVisitorTokenResponse, Refusal> {
+    validate::name("account", &request.account)?;
+    let days = auth.context.config.borrow().auth.visitor_days;
+    let mut expires_wall_ms = auth.now_ms() + u64::from(days) * DAY_MS;
+    let visitor = match (
+        request.identity_jwt.is_empty(),
+        request.previous_token.is_empty(),
+    ) {
+        (true, true) => Visitor {
+            account: request.account.clone(),
+            customer: format!("{ANONYMOUS_PREFIX}{}", auth.context.env.random.uuid()),
+            ..Visitor::default()
+        },
+        (true, false) => renew(auth, request)?,
+        (false, true) => {
+            let identity = verify_identity(auth, request).await?;
+            expires_wall_ms = expires_wall_ms.min(jwt::wall_ms(identity.exp));
+            verified_visitor(&request.account, identity)?
+        }
+        (false, false) => {
+            return Err(field_invalid(
+                "previous_token",
+                "cannot be combined with identity_jwt",
+            ));
+        }
+    };
+    let subject = Subject::Visitor(visitor.clone());
+    let token = auth.signer().sign(&Claims {
+        expires_wall_ms,
+        subject,
+    });
+    if token.len() > TOKEN_BYTES_MAX {
+        return Err(field_invalid(
+            "identity_jwt",
+            "has attributes that are too long for a token",
+        ));
+    }
+    let principal = Some(visitor.into_principal(expires_wall_ms));
+    Ok(v1::CreateVisitorTokenResponse { token, principal })
+}
+
+/// Returns the anonymous customer of the previous token. A verified customer needs a new JWT, so
+/// that the backend decides how long they stay signed in.
+fn renew(auth: &Auth, request: &v1::CreateVisitorTokenRequest) -> Result<Visitor, Refusal> {
+    match auth
+        .signer()
+        .verify(&request.previous_token, auth.now_ms())?
+        .subject
+    {
+        Subject::Visitor(visitor) if !visitor.verified && visitor.account == request.account => {
+            Ok(visitor)
+        }
+        _ => Err(unauthenticated(
+            "previous_token is not an anonymous visitor token for this account",
+        )),
+    }
+}
+
+async fn verify_identity(
+    auth: &Auth,
+    request: &v1::CreateVisitorTokenRequest,
+) -> Result<Identity, Refusal> {
+    let invalid = || {
+        unauthenticated(
+            "identity_jwt must be signed with HS256 and the account's identity secret, and have the claims `sub` and `exp`",
+        )
+    };
+    let token = Unverified::parse(&request.identity_jwt).ok_or_else(invalid)?;
+    let verify = |secret: Option<Vec<u8>>| token.verify_hs256::<Identity>(&secret?);
+    let name = secrets::sealed_name(&format!("{}{}", secrets::IDENTITY_PREFIX, request.account));
+    let local = verify(auth.context.vault.get(&name)?);
+    let identity = match local {
+        Some(identity) => identity,
+        // The secret may have been set a moment ago.
+        None => verify(auth.open_available(&name).await?).ok_or_else(invalid)?,
+    };
+    if jwt::wall_ms(identity.exp) <= auth.now_ms() {
+        return Err(refusal(
+            ErrorReason::TokenExpired,
+            "identity_jwt has expired",
+        ));
+    }
+    if jwt::is_premature(identity.nbf, auth.now_ms()) {
+        return Err(unauthenticated("identity_jwt is not valid yet"));
+    }
+    Ok(identity)
+}
+
+/// Normalizes and validates an identity by the rules for opening a conversation.
+fn verified_visitor(account: &str, identity: Identity) -> Result<Visitor, Refusal> {
+    let mut attributes = Vec::new();
+    for (name, values) in identity.attributes.unwrap_or_default() {
+        let values = match values {
+            Value::Array(values) => values,
+            value => vec![value],
+        };
+        // The name is copied for each value, so both are bounded first.
+        validate::max_bytes("attributes", &name, requests::limits::SHORT_BYTES_MAX)?;
+        for value in values {
+            let value = match value {
+                Value::String(text) => text,
+                Value::Bool(_) | Value::Number(_) => value.to_string(),
+                Value::Null => continue,
+                _ => return Err(field_invalid("attributes", "must not be nested")),
+            };
+            attributes.push(CustomerAttribute {
+                name: name.clone(),
+                value,
+            });
+        }
+    }
+    let open = normalize::open(OpenRequest {
+        request_id: "identity".to_owned(),
+        account: account.to_owned(),
+        customer: identity.sub,
+        display_name: identity.name.unwrap_or_default(),
+        attributes,
+        ..OpenRequest::default()
+    });
+    validate::open(&open)?;
+    if open.customer.starts_with(ANONYMOUS_PREFIX) {
+        return Err(field_invalid(
+            "sub",
+            format!("must not start with `{ANONYMOUS_PREFIX}`"),
+        ));
+    }
+    let attributes = open.attributes.into_iter();
+    Ok(Visitor {
+        account: open.account,
+        customer: open.customer,
+        verified: true,
+        display_name: open.display_name,
+        attributes: attributes
+            .map(|attribute| (attribute.name, attribute.value))
+            .collect(),
+    })
+}
