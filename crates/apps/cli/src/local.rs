@@ -274,7 +274,7 @@ fn join_refusal_hint(reason: &str) -> &'static str {
         "NODE_NAME_TAKEN" => {
             "the same command with --node NAME; antiphon status --addr HOST:PORT lists the names in use"
         }
-        "UNAUTHENTICATED" => NEW_TOKEN_HINT,
+        "UNAUTHENTICATED" | "JOIN_TOKEN_INVALID" => NEW_TOKEN_HINT,
         "PROFILE_MISMATCH" => {
             "the same command with --set cluster.profile=PROFILE, using the cluster's profile"
         }

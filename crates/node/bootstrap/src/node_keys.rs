@@ -13,7 +13,7 @@ use config::Config;
 use control_state::ControlStateWatch;
 use keyring::{Key, KeyId, Keyring};
 use platform::{Env, Network, PublicKey};
-use proto_api::v1::Refusal;
+use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::{JoinRequest, JoinResponse};
 use requests::errors;
 use storage::NodeIdentity;
@@ -85,7 +85,7 @@ impl NodeKeys {
     /// token to repeat its join or to replace itself; the control leader confirms its membership.
     ///
     /// # Errors
-    /// Returns `UNAUTHENTICATED` if the caller has neither a valid token nor a member's key.
+    /// Returns `JOIN_TOKEN_INVALID` if the caller has neither a valid token nor a member's key.
     pub fn authorize(
         &self,
         request: &mut JoinRequest,
@@ -95,7 +95,12 @@ impl NodeKeys {
         request.token_id = match self.join_tokens().verify(&token, &request.site, now_ms) {
             Ok(id) => id,
             Err(_) if state.has_member_key(&request.site, &request.public_key) => 0,
-            Err(error) => return Err(errors::unauthenticated(error.to_string())),
+            Err(error) => {
+                return Err(errors::refusal(
+                    ErrorReason::JoinTokenInvalid,
+                    error.to_string(),
+                ));
+            }
         };
         Ok(())
     }

@@ -188,7 +188,7 @@ fn control_refusal(refused: &ControlRefusal) -> Refusal {
         C::ConfigVersionMismatch { .. } => R::RoutingConfigVersionStale,
         C::LayoutVersionMismatch { .. } => R::LayoutVersionStale,
         C::RequestIdReused { .. } => R::RequestIdReused,
-        C::JoinTokenUsed => R::Unauthenticated,
+        C::JoinTokenUsed => R::JoinTokenInvalid,
         C::TooManyRequests { .. } => R::RateLimited,
         C::TooManyNodes { .. } | C::TooManyCells { .. } => R::ResourceExhausted,
         C::NoSuccessor { .. }

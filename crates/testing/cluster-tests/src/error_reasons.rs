@@ -181,8 +181,8 @@ rows! {
     TokenExpired, Unauthenticated, Final, Access;
     PermissionDenied, PermissionDenied, Final, Access;
     SecondFactorRequired, Unauthenticated, Final, (Component("services/auth"));
-    IdentityProviderUnavailable, Unavailable, Final, (Component("services/auth"));
-    JoinTokenInvalid, Unauthenticated, Final, (Component("testing/cluster-tests"));
+    IdentityProviderUnavailable, Unavailable, Final, (Component("../tests/interop/oidc"));
+    JoinTokenInvalid, Unauthenticated, Final, Forming;
     NotFound, NotFound, Final, Access;
     AlreadyExists, AlreadyExists, Final, Access;
     Conflict, Aborted, Retryable, (Component("services/service-kit"));
@@ -255,9 +255,11 @@ fn is_tested_in(path: &Path, reason: R) -> bool {
         return entries.any(|entry| is_tested_in(&entry.unwrap().path(), reason));
     }
     let source = std::fs::read_to_string(path).unwrap_or_default();
-    let is_test_file = path.to_string_lossy().ends_with("_test.rs");
-    let tests = match is_test_file || source.contains("#[tokio::test") {
-        true => source.rsplit("mod tests {").next().unwrap_or_default(),
+    let is_test_file = ["_test.rs", ".js"]
+        .iter()
+        .any(|end| path.to_string_lossy().ends_with(end));
+    let tests = match is_test_file {
+        true => source.as_str(),
         false => source.split("mod tests {").nth(1).unwrap_or_default(),
     };
     tests.contains(&format!("::{reason:?}")) || tests.contains(client::reason_name(reason))

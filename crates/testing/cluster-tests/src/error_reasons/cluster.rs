@@ -56,6 +56,11 @@ pub(super) async fn trigger_reasons() -> ObservedReasons {
         ..joining.clone()
     };
     observed.expect_refusal(R::WrongCluster, nodes.join(other).await);
+    let forged = JoinRequest {
+        token: "forged".to_owned(),
+        ..joining.clone()
+    };
+    observed.expect_refusal(R::JoinTokenInvalid, nodes.join(forged).await);
     let named = JoinRequest {
         node: node.identity().node_name.clone(),
         ..joining.clone()
