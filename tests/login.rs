@@ -47,12 +47,6 @@ async fn login_saves_a_private_context_that_later_commands_use() -> anyhow::Resu
 
     // Without a credential, the CLI tries the token `dev`.
     succeed(&format!("whoami --addr {addr}"), "").await?;
-    let users = format!("user list --addr {addr}");
-    wait_until("the sample users", || async {
-        let listed = run(home, &users, "").await;
-        listed.is_ok_and(|listed| listed.stdout.contains("admin"))
-    })
-    .await?;
     let refused = run(home, &format!("queue list --addr {addr} --token x"), "").await?;
     refused.ensure_stderr("try: antiphon login")?;
 

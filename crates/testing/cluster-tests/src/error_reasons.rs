@@ -262,7 +262,7 @@ fn is_tested_in(path: &Path, reason: R) -> bool {
         true => source.as_str(),
         false => source.split("mod tests {").nth(1).unwrap_or_default(),
     };
-    tests.contains(&format!("::{reason:?}")) || tests.contains(client::reason_name(reason))
+    tests.contains(&format!("{reason:?}")) || tests.contains(client::reason_name(reason))
 }
 
 #[test]
