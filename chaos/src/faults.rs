@@ -150,6 +150,8 @@ impl<'g> FaultInjector<'g> {
             }
             // These are operator commands, not faults. See `run::operator`.
             FaultAction::Drain { .. } | FaultAction::Resume { .. } => Ok(()),
+            // The load generator runs the flood.
+            FaultAction::Flood { .. } => Ok(()),
             _ => {
                 if action.is_disk_failure() {
                     let disk_faulted = action
@@ -322,6 +324,9 @@ impl<'g> FaultInjector<'g> {
             FaultAction::Cut { from, to } => format!("link cut: {} to {}", names(from), names(to)),
             FaultAction::Degrade { from, to, .. } => {
                 format!("link degraded: {}, {}", names(from), names(to))
+            }
+            FaultAction::Flood { node, times } => {
+                format!("flooded at {times} times the load: {}", names(node))
             }
             FaultAction::Heal => "links restored".to_owned(),
             FaultAction::ShiftClock { node, shift_s } => {

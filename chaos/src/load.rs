@@ -8,6 +8,7 @@
 
 mod agents;
 mod customers;
+mod flood;
 mod script;
 
 use std::sync::Arc;
@@ -208,6 +209,29 @@ impl LoadGenerator {
                 bail!("only {done} of {wanted} `{op}` calls succeeded within {OPEN_TIMEOUT:?}");
             }
         }
+    }
+
+    /// Starts a visitor who calls the node at `address` at `times` the message rate of all active
+    /// customers together.
+    ///
+    /// # Errors
+    /// Fails if the visitor cannot get a token.
+    pub async fn flood(
+        &mut self,
+        scenario: &Scenario,
+        runtime: &ClientRuntime,
+        address: String,
+        times: u32,
+    ) -> anyhow::Result<()> {
+        let (executor, load) = (runtime.executor(), &scenario.load);
+        let account = format!("web-{}", scenario.sites[0]);
+        let visitor = flood::visitor(runtime.env().clone(), address, account);
+        let client = executor.spawn("flood", visitor).await??;
+        let per_pause = load.active.max(1) as u64 * u64::from(times);
+        let period = Duration::from_micros((load.pause_ms * 1_000 / per_pause).max(1));
+        let flood = flood::run(client, period, self.stop.subscribe());
+        self.customers.push(executor.spawn("flood", flood));
+        Ok(())
     }
 
     /// Tells the simulated customers that a fault was injected. Each then calls immediately, so

@@ -229,6 +229,7 @@ impl<'r> ScenarioRun<'r> {
             let at_us = self.checker.now_us();
             self.injector.apply(&fault.what, roles).await?;
             self.operate(&fault.what, roles).await;
+            self.flood(&fault.what, roles).await?;
             self.monitor_nodes();
             self.record_fault(&mut round, (fault, at_us), roles);
             self.load.signal_fault();
@@ -254,6 +255,21 @@ impl<'r> ScenarioRun<'r> {
             self.wait_healthy(Instant::now() + CONVERGE_TIMEOUT).await;
         }
         Ok(converged)
+    }
+
+    /// Starts the flooding clients of a `flood` step. Other steps are ignored.
+    async fn flood(&mut self, action: &FaultAction, roles: Roles) -> anyhow::Result<()> {
+        let FaultAction::Flood { node, times } = action else {
+            return Ok(());
+        };
+        for at in self.injector.nodes(node, roles) {
+            let runtime = &self.network.client_runtimes[self.scenario.site_at(at)];
+            let address = self.injector.cluster.nodes[at].api.clone();
+            self.load
+                .flood(self.scenario, runtime, address, times.get())
+                .await?;
+        }
+        Ok(())
     }
 
     /// Returns the index of the cell's current leader, according to the highest term that any node

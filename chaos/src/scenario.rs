@@ -53,6 +53,7 @@ pub(crate) const BUILT_IN: &[(&str, &str)] = embed![
     "node-replaced",
     "site-replaced",
     "node-added",
+    "client-flood",
     "low-bandwidth",
     "mixed-faults",
     "mixed-faults-wan",

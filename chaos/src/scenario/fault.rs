@@ -143,6 +143,13 @@ pub enum FaultAction {
         #[serde(default)]
         rate_kbit: u64,
     },
+    /// Starts a visitor who floods a node with requests until the load stops.
+    Flood {
+        /// The nodes to flood.
+        node: NodeSelector,
+        /// The request rate, as a multiple of the message rate of all active customers together.
+        times: std::num::NonZeroU32,
+    },
     /// Restores all links.
     Heal,
     /// Shifts the wall clock forward or backward.
@@ -258,6 +265,7 @@ impl FaultAction {
             | Self::Isolate { node }
             | Self::ShiftClock { node, .. }
             | Self::SlowSync { node, .. }
+            | Self::Flood { node, .. }
             | Self::FailSync { node, .. }
             | Self::FillDisk { node }
             | Self::FreeDisk { node }

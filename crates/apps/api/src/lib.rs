@@ -3,6 +3,7 @@
 //! A request passes through these modules:
 //!
 //! 1. `server` assembles the gRPC services with health checks, reflection, gRPC-Web and metrics.
+//!    Its gate authenticates the caller and checks their role and rate limits.
 //! 2. `edge` accepts the request on any node, validates it with the `requests` crate, and forwards
 //!    it to the leader of the target cell.
 //!
@@ -21,4 +22,4 @@ pub mod server;
 mod shifts;
 
 pub use edge::{Edge, EdgeDeps, StreamRegistry};
-pub use server::{RoutesError, routes};
+pub use server::{AccessControl, RoutesError, routes};

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use grpc::api::v1::cluster_service_client::ClusterServiceClient;
 use grpc::api::v1::conversation_service_client::ConversationServiceClient;
-use listener::Health;
 use proto_api::v1::{GetStatusRequest, SendRequest};
 use requests::metrics::{OTHER, RpcMetrics};
 use tonic::codegen::http;
@@ -12,12 +11,11 @@ use tonic::service::Routes;
 use tower::Service;
 
 use crate::edge::fake;
-use crate::server::routes;
+use crate::server::open_access::admin_routes;
 
 async fn node() -> (Routes, Arc<RpcMetrics>) {
     let (edge, _fake) = fake::edge();
-    let routes = routes(&edge, &edge.full_method_table(), &Health::new().await, &[])
-        .expect("the schema is well formed");
+    let routes = admin_routes(&edge, &[]).await;
     (routes, edge.rpc().clone())
 }
 

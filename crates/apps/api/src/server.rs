@@ -1,19 +1,23 @@
 //! Builds the routes of a node's API listener.
 //!
-//! The routes serve the `antiphon.api.v1` services, health checks, and reflection for that package
-//! only. Requests above the size limits in `limits` get a typed refusal. gRPC-Web is available to
-//! the allowed origins.
+//! The routes serve the public services, health checks, and reflection for the public packages
+//! only. Every call passes through `gate`. Requests above the size limits in `limits` get a typed
+//! refusal. gRPC-Web is available to the allowed origins.
 //!
 //! The `listener` crate accepts the connections, using the `limits::SERVER_*` constants.
 
 mod cors;
 mod decode_errors;
+mod gate;
+#[cfg(test)]
+pub(crate) mod open_access;
 mod rpcs;
+
+use std::collections::BTreeSet;
 
 use listener::Health;
 use prost::Message;
 use prost_types::FileDescriptorSet;
-use requests::PUBLIC_PACKAGE;
 use requests::methods::MethodTable;
 use requests::metrics::MetricsLayer;
 use tonic::service::Routes;
@@ -21,8 +25,11 @@ use tonic_web::GrpcWebLayer;
 
 use self::cors::OriginFilterLayer;
 use self::decode_errors::DecodeErrorsLayer;
+use self::gate::GateLayer;
 pub(crate) use self::rpcs::receive_limit;
 use crate::edge::Edge;
+
+pub use self::gate::AccessControl;
 
 /// An error building the routes, caused by an invalid embedded protobuf schema.
 #[derive(Debug, thiserror::Error)]
@@ -46,9 +53,10 @@ pub fn routes(
     methods: &MethodTable,
     health: &Health,
     origins: &[String],
+    access: AccessControl,
 ) -> Result<Routes, RoutesError> {
     let health = health.service();
-    let public = public_schema()?;
+    let public = public_schema(methods)?;
     let reflection = tonic_reflection::server::Builder::configure()
         .register_file_descriptor_set(public.clone())
         .include_reflection_service(false);
@@ -60,6 +68,7 @@ pub fn routes(
         .add_service(reflection_alpha.build_v1alpha()?);
     let router = rpcs::add_routes(routes.into_axum_router(), edge, methods)
         .layer(DecodeErrorsLayer)
+        .layer(GateLayer::new(edge, methods, access))
         .layer(MetricsLayer {
             metrics: edge.rpc().clone(),
             tracer: edge.tracer().clone(),
@@ -70,13 +79,20 @@ pub fn routes(
     Ok(Routes::from(router).prepare())
 }
 
-/// Returns the descriptors of the public package, and of the `google.rpc` error details that its
-/// refusals carry. The internal node-to-node and storage schemas are not exposed.
-pub(crate) fn public_schema() -> Result<FileDescriptorSet, prost::DecodeError> {
-    let mut schema = FileDescriptorSet::decode(proto_api::DESCRIPTORS)?;
-    schema.file.retain(|file| file.package() == PUBLIC_PACKAGE);
-    schema.merge(tonic_types::pb::FILE_DESCRIPTOR_SET)?;
-    Ok(schema)
+/// Returns the descriptors of the public packages in `methods`, of their imports, and of the
+/// `google.rpc` error details that refusals carry. Each file appears once. The internal
+/// node-to-node and storage schemas are not exposed.
+pub(crate) fn public_schema(
+    methods: &MethodTable,
+) -> Result<FileDescriptorSet, prost::DecodeError> {
+    let mut all = FileDescriptorSet::default();
+    for schema in methods.schemas() {
+        all.merge(schema.descriptors)?;
+    }
+    all.merge(tonic_types::pb::FILE_DESCRIPTOR_SET)?;
+    let mut names = BTreeSet::new();
+    all.file.retain(|file| names.insert(file.name().to_owned()));
+    Ok(all)
 }
 
 #[cfg(test)]

@@ -290,6 +290,10 @@ pub struct NodeConfigArgs {
     /// Listen address for API clients. Overrides `listen.api`.
     #[arg(long, value_name = "HOST:PORT")]
     pub api: Option<String>,
+    /// How the API port is encrypted. Overrides `tls.api`. If other machines can reach the port,
+    /// `init` and `join` choose `cluster` by default.
+    #[arg(long, value_name = "MODE", value_parser = ["auto", "files", "cluster", "proxy"])]
+    pub api_tls: Option<String>,
     /// Listen address for other nodes. Overrides `listen.peer`.
     #[arg(long, value_name = "HOST:PORT")]
     pub peer: Option<String>,

@@ -35,7 +35,8 @@ const NEW_TOKEN_HINT: &str =
     "antiphon token join --site SITE on the cluster, then antiphon join with --token TOKEN";
 
 /// Initializes an empty data directory as the first node of a new cluster.
-pub fn init(args: InitArgs) -> Result<Exit, CliError> {
+pub fn init(mut args: InitArgs) -> Result<Exit, CliError> {
+    args.node = settings::with_default_api_tls(args.node)?;
     let file = settings::config_path(&args.node);
     let layered = settings::load_new(&args.node, &[])?;
     let routing_config = args.routing.as_deref().map(read).transpose()?;
@@ -119,7 +120,8 @@ pub fn serve(args: ServeArgs) -> Result<Exit, CliError> {
 }
 
 /// Joins a cluster and then runs the node. Later restarts use `antiphon serve`.
-pub fn join(args: JoinArgs) -> Result<Exit, CliError> {
+pub fn join(mut args: JoinArgs) -> Result<Exit, CliError> {
+    args.node = settings::with_default_api_tls(args.node)?;
     let file = settings::config_path(&args.node);
     let mut overrides = vec![("cluster.join".to_owned(), args.members.join(","))];
     overrides.extend(

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{Edge, EdgeDeps, RoutesError, StreamRegistry};
+use api::{AccessControl, Edge, EdgeDeps, StreamRegistry};
 use archive::NodeArchive;
 use bootstrap::NodeError;
 use cells::calendar::CalendarClock;
@@ -481,9 +481,7 @@ async fn serve_clients(
         node_status: services.node_status.clone(),
         realtime_stats: stats_source.clone(),
     });
-    let rpc = Arc::new(
-        RpcMetrics::new().map_err(|error| NodeError::Routes(RoutesError::from(error).into()))?,
-    );
+    let rpc = Arc::new(RpcMetrics::new(features.methods.schemas()));
     let edge = Edge::new(EdgeDeps {
         leader_client: Arc::new(services.spool.clone()),
         cluster: cluster.clone(),
@@ -509,6 +507,7 @@ async fn serve_clients(
             &method_table(&edge, features),
             &health,
             &config.cors.allowed_origins,
+            access_control(config, env, features),
         )
         .map_err(|error| NodeError::Routes(error.into()))?,
         executor: env.edge.clone(),
@@ -523,6 +522,15 @@ async fn serve_clients(
         api,
         rpc,
     })
+}
+
+fn access_control(config: &Config, env: &Env, features: &Services) -> AccessControl {
+    AccessControl {
+        authenticator: features.authenticator.clone(),
+        rate_limits: config.rate_limit.clone(),
+        trusted_proxies: config.proxy.trusted_networks(),
+        executor: env.edge.clone(),
+    }
 }
 
 /// Starts the admin HTTP server (metrics and readiness), or returns `None` if no admin port is

@@ -12,6 +12,7 @@
 //! node performs I/O only through its `Env` and spawns tasks only on that environment's executors.
 //! The components are in the crates under `crates/node`, and the client API is in `api`.
 
+mod api_tls;
 mod builder;
 pub mod dev;
 mod disk_tokens;

@@ -292,8 +292,9 @@ async fn start(
     stop: DropGuard,
 ) -> Result<Node, NodeError> {
     check_open_file_limit(config, env)?;
-    let listeners = bind(config, env).await?;
+    let mut listeners = bind(config, env).await?;
     let storage = open(config, env, &listeners.advertised, archive).await?;
+    listeners.api = crate::api_tls::secure((config, env), listeners.api, stop.token()).await?;
     let dir = storage.dir.clone();
     let env = &Env {
         network: storage.keys.secure(&env.network),
@@ -369,18 +370,12 @@ async fn bind(config: &Config, env: &Env) -> Result<BoundListeners, NodeError> {
         api: or_bound(&config.listen.advertise_api, api_address),
         peer: or_bound(&config.listen.advertise_peer, peer_address),
     };
-    let listened = [
-        ("listen.api", Some(api_address)),
-        ("listen.peer", Some(peer_address)),
-        ("listen.admin", admin_address),
-    ];
-    for (key, address) in listened {
-        if let Some(address) = address
-            && !address.ip().is_loopback()
-        {
-            tracing::warn!(key, %address, "UNAUTHENTICATED PORT IS REACHABLE FROM OTHER MACHINES: anyone who can connect to it \
-             has full access");
-        }
+    if let Some(address) = admin_address.filter(|address| !address.ip().is_loopback()) {
+        tracing::warn!(
+            %address,
+            "listen.admin is reachable from other machines; it serves metrics and health checks \
+             without authentication"
+        );
     }
     Ok(BoundListeners {
         api,

@@ -7,7 +7,7 @@ use std::fmt;
 use std::net::SocketAddr;
 
 use crate::address::{dial_problem, ip_problem};
-use crate::{Config, keys, log_filter};
+use crate::{Config, keys, log_filter, security};
 
 /// The valid values of `cluster.profile`.
 pub(crate) const TIMING_PROFILES: &[&str] = &["", "lan", "regional", "global"];
@@ -32,6 +32,7 @@ impl fmt::Display for ConfigProblem {
 pub(super) fn problems(config: &Config) -> Vec<ConfigProblem> {
     let mut found = Vec::new();
     check_names(config, &mut found);
+    security::check(config, &mut found);
     check_addresses(config, &mut found);
     check_origins(config, &mut found);
     check_port_conflicts(config, &mut found);
@@ -43,7 +44,7 @@ pub(super) fn problems(config: &Config) -> Vec<ConfigProblem> {
     found
 }
 
-fn push(found: &mut Vec<ConfigProblem>, key: &str, message: impl Into<String>) {
+pub(crate) fn push(found: &mut Vec<ConfigProblem>, key: &str, message: impl Into<String>) {
     found.push(ConfigProblem {
         key: key.to_owned(),
         message: message.into(),
@@ -104,14 +105,6 @@ fn check_addresses(config: &Config, found: &mut Vec<ConfigProblem>) {
         ("peer", listen.peer, &listen.advertise_peer),
     ];
     for (name, address, advertised) in each {
-        if !address.ip().is_loopback() && !listen.allow_non_loopback {
-            let message = format!(
-                "{address} is reachable from other machines and authentication is not supported \
-                 yet; use a loopback address, or set listen.allow_non_loopback = true on a \
-                 trusted network"
-            );
-            push(found, &format!("listen.{name}"), message);
-        }
         let key = format!("listen.advertise_{name}");
         if advertised.is_empty() {
             if let Some(problem) = ip_problem(address.ip()) {

@@ -222,7 +222,7 @@ fn programmatic_values_are_distinguished_from_defaults() {
 }
 
 #[test]
-fn non_loopback_listener_requires_opt_in() {
+fn non_loopback_api_listener_requires_tls_or_a_proxy() {
     let mut config = Config::default();
     config.site.name = "fra".to_owned();
     assert_eq!(config.problems(), []);
@@ -233,7 +233,7 @@ fn non_loopback_listener_requires_opt_in() {
         .map(|problem| problem.key)
         .collect();
     assert_eq!(keys, ["listen.api", "listen.advertise_api"]);
-    config.listen.allow_non_loopback = true;
+    config.tls.api = "proxy".to_owned();
     config.listen.advertise_api = "fra.example:7400".to_owned();
     assert_eq!(config.problems(), []);
 }
@@ -435,7 +435,7 @@ fn keys_and_typos_are_not_mistaken_for_injected_variables() {
 fn problem_keys(change: impl FnOnce(&mut Config)) -> Vec<String> {
     let mut config = Config::default();
     config.site.name = "fra".to_owned();
-    config.listen.allow_non_loopback = true;
+    config.tls.api = "proxy".to_owned();
     change(&mut config);
     let problems = config.problems().into_iter();
     problems.map(|problem| problem.key).collect()

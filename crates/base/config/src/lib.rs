@@ -29,6 +29,7 @@ mod live;
 pub mod log_filter;
 mod schema;
 mod sections;
+mod security;
 mod service_links;
 mod text;
 
@@ -44,6 +45,7 @@ pub use check::ConfigProblem;
 pub use layers::{ConfigError, ConfigOrigin, ConfigSources, KeyChange, LayeredConfig};
 pub use live::{ConfigLoader, LiveConfig, ReloadResult};
 pub use sections::*;
+pub use security::{ApiTlsMode, parse_network};
 
 /// The default port of the API listener.
 pub const API_PORT: u16 = 7400;

@@ -58,10 +58,6 @@ crate::keys::declare! {
         /// disabled. These endpoints have no authentication. A non-loopback address is allowed but
         /// logs a warning.
         admin: String = loopback(ADMIN_PORT).to_string();
-        /// Allows `api` and `peer` to listen on addresses that other machines can reach.
-        /// Authentication is not supported yet, so anyone who can reach these ports has full
-        /// access.
-        allow_non_loopback: bool = false;
         /// The `host:port` that clients use to reach `api`. Defaults to the `api` address.
         advertise_api: String = String::new();
         /// The `host:port` that other nodes use to reach `peer`. Defaults to the `peer` address.
@@ -74,7 +70,7 @@ crate::keys::declare! {
         /// certificate from the cluster's CA. `proxy` serves plain text to a proxy that terminates
         /// TLS. `auto` selects `files` if `cert_file` is set, and otherwise plain text, which is
         /// allowed only on a loopback address.
-        api: String = "auto".to_owned(), one_of(&["auto", "files", "cluster", "proxy"]);
+        api: String = "auto".to_owned(), one_of(crate::security::API_TLS_CHOICES);
         /// A PEM file with the API port's certificate chain. The node reloads it when it changes.
         cert_file: String = String::new();
         /// A PEM file with the private key for `cert_file`.

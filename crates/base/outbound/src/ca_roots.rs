@@ -9,7 +9,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 
-use platform::{CreateMode, DiskQueue, Env, OpenFileOptions};
+use platform::Env;
 
 /// System CA bundle locations for Debian and Alpine, Fedora, SUSE, and the BSDs, in that order.
 const SYSTEM_CA_BUNDLES: [&str; 4] = [
@@ -39,7 +39,7 @@ pub(super) async fn read(env: &Env, (key, named): (&str, &str)) -> io::Result<By
         ))
     };
     for file in candidates {
-        match read_file(env, Path::new(file)).await {
+        match env.disk.read(Path::new(file), FILE_BYTES_MAX).await {
             Ok(pem) if contains_certificate(&pem) => return Ok(pem),
             Ok(_) => return Err(failed("the file contains no PEM certificate")),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -47,15 +47,6 @@ pub(super) async fn read(env: &Env, (key, named): (&str, &str)) -> io::Result<By
         }
     }
     Err(failed("file not found"))
-}
-
-async fn read_file(env: &Env, path: &Path) -> io::Result<Bytes> {
-    let options = OpenFileOptions {
-        create: CreateMode::Never,
-        queue: DiskQueue::Bulk,
-    };
-    let file = env.disk.open(path, options).await?;
-    file.read_at(0, FILE_BYTES_MAX).await
 }
 
 fn contains_certificate(pem: &Bytes) -> bool {

@@ -66,6 +66,16 @@ pub trait Disk: Send + Sync + 'static {
     /// Opens a file.
     async fn open(&self, path: &Path, open: OpenFileOptions) -> io::Result<Arc<dyn DiskFile>>;
 
+    /// Reads up to `len` bytes from the start of a file. Unlike `open`, this needs no permission to
+    /// write, so it suits files that the operator provides.
+    async fn read(&self, path: &Path, len: usize) -> io::Result<Bytes> {
+        let options = OpenFileOptions {
+            create: CreateMode::Never,
+            queue: DiskQueue::Bulk,
+        };
+        self.open(path, options).await?.read_at(0, len).await
+    }
+
     /// Renames a file, replacing `to` if it exists. The rename is durable after `sync_dir`.
     async fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 

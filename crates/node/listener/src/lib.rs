@@ -11,6 +11,7 @@
 //!
 //! The services are defined in the `api`, `raft` and `forward` crates.
 
+mod api_tls;
 mod descriptors;
 mod eviction;
 mod health;
@@ -50,6 +51,7 @@ use self::descriptors::DescriptorShare;
 use self::eviction::{Activity, EvictionPolicy, Evictor, Slot};
 use self::preface::{HttpProtocol, PrefacedConn};
 
+pub use api_tls::ApiTls;
 pub use descriptors::{OPEN_FILES_MIN, Port};
 pub use health::Health;
 
@@ -478,10 +480,10 @@ impl AcceptedConn {
     async fn serve(self, services: ServiceSet) {
         let Self {
             connection,
+            from,
             deadline,
             shared,
             slot,
-            ..
         } = self;
         let protocol = timeout_at(deadline, preface::read(connection));
         tokio::select! {
@@ -489,10 +491,10 @@ impl AcceptedConn {
             () = slot.abort.cancelled() => {}
             protocol = protocol => match protocol {
                 Ok(Ok((HttpProtocol::Http2, connection))) => {
-                    serve_http2(connection, &shared, &slot, services).await;
+                    serve_http2((connection, from), &shared, &slot, services).await;
                 }
                 Ok(Ok((HttpProtocol::Http1, connection))) => {
-                    serve_http1(connection, &shared, &slot, services).await;
+                    serve_http1((connection, from), &shared, &slot, services).await;
                 }
                 Ok(Err(error)) => tracing::debug!(%error, "connection closed before its protocol was identified"),
                 Err(_) => tracing::debug!("closing a connection that did not identify its protocol in time"),
@@ -571,7 +573,7 @@ macro_rules! drive {
 }
 
 async fn serve_http2(
-    connection: PrefacedConn,
+    (connection, from): (PrefacedConn, SocketAddr),
     shared: &Arc<ListenerShared>,
     slot: &Slot,
     services: ServiceSet,
@@ -590,7 +592,7 @@ async fn serve_http2(
         .keep_alive_interval(Some(limits.keepalive_interval))
         .keep_alive_timeout(limits.keepalive_timeout)
         .max_send_buf_size(SEND_BUFFER_BYTES);
-    let answering = CallHandler::new(services.routes, services.metrics, limits, slot);
+    let answering = CallHandler::new(services.routes, services.metrics, limits, slot, from);
     let service = service_fn(move |request| answering.clone().handle_boxed(request));
     drive!(
         builder.serve_connection(TokioIo::new(connection), service),
@@ -600,7 +602,7 @@ async fn serve_http2(
 }
 
 async fn serve_http1(
-    connection: PrefacedConn,
+    (connection, from): (PrefacedConn, SocketAddr),
     shared: &Arc<ListenerShared>,
     slot: &Slot,
     services: ServiceSet,
@@ -611,7 +613,7 @@ async fn serve_http1(
         .timer(TokioTimer::new())
         .header_read_timeout(limits.handshake_timeout)
         .max_buf_size(64 * 1024);
-    let answering = CallHandler::new(services.routes, services.metrics, limits, slot);
+    let answering = CallHandler::new(services.routes, services.metrics, limits, slot, from);
     let service = service_fn(move |request| answering.clone().handle_boxed(request));
     drive!(
         builder.serve_connection(TokioIo::new(connection), service),
@@ -628,6 +630,10 @@ async fn age(shared: &ListenerShared) {
     }
 }
 
+/// The request extension that holds the remote address of the request's connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RemoteAddress(pub SocketAddr);
+
 /// The result of one HTTP call.
 type HttpResult = Result<Response<Body>, Infallible>;
 
@@ -637,6 +643,7 @@ struct CallHandler {
     routes: Routes,
     metrics: Option<Arc<RpcMetrics>>,
     activity: Activity,
+    from: SocketAddr,
     calls: Arc<Semaphore>,
     limit: usize,
     timeout: Duration,
@@ -648,11 +655,13 @@ impl CallHandler {
         metrics: Option<Arc<RpcMetrics>>,
         limits: &ListenerLimits,
         slot: &Slot,
+        from: SocketAddr,
     ) -> Self {
         Self {
             routes,
             metrics,
             activity: slot.activity.clone(),
+            from,
             calls: Arc::new(Semaphore::new(limits.calls)),
             limit: limits.calls,
             timeout: limits.call_timeout,
@@ -680,6 +689,7 @@ impl CallHandler {
         };
         let verdict = StatusOverride::default();
         request.extensions_mut().insert(verdict.clone());
+        request.extensions_mut().insert(RemoteAddress(self.from));
         let mut answering = std::pin::pin!(self.routes.call(request));
         match tokio::time::timeout(self.timeout, answering.as_mut()).await {
             Ok(answered) => answered,

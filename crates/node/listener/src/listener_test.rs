@@ -208,7 +208,7 @@ async fn http_1_is_distinguished_from_http_2() {
 
 /// Returns a service that never responds, and its RPC metrics.
 fn silent() -> (Routes, Arc<RpcMetrics>) {
-    let metrics = Arc::new(RpcMetrics::new().unwrap());
+    let metrics = Arc::new(RpcMetrics::new([&proto_api::v1::SCHEMA]));
     let never = tower::service_fn(|_: http::Request<_>| {
         std::future::pending::<Result<http::Response<tonic::body::Body>, Infallible>>()
     });

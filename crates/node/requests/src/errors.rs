@@ -129,6 +129,13 @@ pub fn already_exists(kind: &str, id: &str) -> Refusal {
     .with("id", id)
 }
 
+/// Returns `REQUEST_TIMEOUT` for a request whose body did not arrive in time.
+pub fn request_timeout() -> Refusal {
+    let seconds = limits::REQUEST_BODY_WAIT.as_secs();
+    let message = format!("the request did not arrive within {seconds} s and was not applied");
+    refusal(ErrorReason::RequestTimeout, message).retry(limits::RETRY_FORMING_MS)
+}
+
 /// Returns `MESSAGE_EMPTY` for a message without visible text.
 pub fn message_empty() -> Refusal {
     refusal(

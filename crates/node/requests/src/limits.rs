@@ -159,6 +159,8 @@ pub const SERVER_KEEPALIVE_WAIT: Duration = Duration::from_secs(5);
 /// Timeout for a call, including reading its request. For a stream, it applies only until the
 /// stream has started. Twice [`UNARY_DEADLINE`], to allow as long for sending as for processing.
 pub const SERVER_CALL_WAIT: Duration = Duration::from_secs(20);
+/// Timeout for receiving the body of a unary request.
+pub const REQUEST_BODY_WAIT: Duration = Duration::from_secs(10);
 /// Timeout for setting up a connection, including the TLS handshake.
 pub const SERVER_HANDSHAKE_WAIT: Duration = Duration::from_secs(5);
 

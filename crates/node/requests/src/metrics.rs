@@ -15,8 +15,7 @@ use futures::TryFutureExt;
 use futures::future::MapOk;
 use platform::Tracer;
 use platform::trace::{ActiveSpan, SpanKind, TRACEPARENT, TraceParent};
-use prost::Message as _;
-use prost_types::FileDescriptorSet;
+use proto_api::rpc::{RpcInfo, Schema};
 use telemetry::metrics::{
     CALL_BUCKETS, Histogram, HistogramVec, IntCounter, IntCounterVec, MetricDesc, MetricKind,
     Registry, register,
@@ -39,6 +38,13 @@ pub const DURATION: MetricDesc = MetricDesc {
     kind: MetricKind::Histogram,
     help: "Latency of unary public API calls, from the request headers to the final status. Excludes streams.",
     labels: &["service", "method"],
+};
+/// Counter of requests that exceeded a rate limit.
+pub const RATE_LIMITED: MetricDesc = MetricDesc {
+    name: "antiphon_rpc_rate_limited_total",
+    kind: MetricKind::Counter,
+    help: "Calls refused and stream messages delayed by a rate limit: address, visitor, user or api_key.",
+    labels: &["limit"],
 };
 /// Gauge of open client streams.
 pub const OPEN_STREAMS: MetricDesc = MetricDesc {
@@ -120,43 +126,38 @@ pub struct RpcMetrics {
     other: MethodMetrics,
     requests: IntCounterVec,
     durations: HistogramVec,
+    rate_limited: IntCounterVec,
 }
 
 impl RpcMetrics {
-    /// Creates zeroed metrics for every method in the public schema.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the embedded protobuf descriptors cannot be decoded.
-    pub fn new() -> Result<Self, prost::DecodeError> {
-        let schema = FileDescriptorSet::decode(proto_api::DESCRIPTORS)?;
-        let public = schema
-            .file
-            .iter()
-            .filter(|file| file.package() == crate::PUBLIC_PACKAGE);
-        let mut methods = Vec::new();
-        for file in public {
-            for service in &file.service {
-                let name = format!("{}.{}", file.package(), service.name());
-                methods.extend(service.method.iter().map(|method| {
-                    let is_unary = !method.client_streaming() && !method.server_streaming();
-                    MethodMetrics::new(&name, method.name(), is_unary)
-                }));
-            }
-        }
+    /// Creates zeroed metrics for every RPC in `schemas`.
+    pub fn new(schemas: impl IntoIterator<Item = &'static Schema>) -> Self {
+        let rpcs = schemas.into_iter().flat_map(|schema| schema.rpcs);
+        let of_rpc = |rpc: &RpcInfo| {
+            let (service, method) = rpc.path.trim_start_matches('/').split_once('/')?;
+            Some(MethodMetrics::new(service, method, !rpc.streaming))
+        };
+        let mut methods: Vec<_> = rpcs.filter_map(of_rpc).collect();
         methods.sort_by(|a, b| a.path.cmp(&b.path));
-        Ok(Self {
+        Self {
             methods,
             other: MethodMetrics::new(OTHER, OTHER, false),
             requests: REQUESTS.counter_vec(),
             durations: DURATION.histogram_vec(CALL_BUCKETS),
-        })
+            rate_limited: RATE_LIMITED.counter_vec(),
+        }
     }
 
     /// Adds the call counts and latencies to a node's registry.
     pub fn register(&self, registry: &Registry) {
         register(registry, &self.requests);
         register(registry, &self.durations);
+        register(registry, &self.rate_limited);
+    }
+
+    /// Counts a call or a stream message that exceeded the rate limit named `limit`.
+    pub fn count_rate_limited(&self, limit: &str) {
+        self.rate_limited.with_label_values(&[limit]).inc();
     }
 
     /// Returns the metrics of every method, followed by the entry for unknown paths.

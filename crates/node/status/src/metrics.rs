@@ -182,6 +182,7 @@ pub fn table() -> Vec<MetricDesc> {
     let rpc = [
         requests::metrics::REQUESTS,
         requests::metrics::DURATION,
+        requests::metrics::RATE_LIMITED,
         requests::metrics::OPEN_STREAMS,
     ];
     let raft = [
@@ -274,6 +275,7 @@ impl MetricsCollector {
         // A registry omits labeled metrics until their first sample.
         page.metric(&requests::metrics::REQUESTS);
         page.metric(&requests::metrics::DURATION);
+        page.metric(&requests::metrics::RATE_LIMITED);
         page.metric(&intake_hook::INTAKE_HOOK_CALLS);
         let NodeLabels { site, node } = &self.labels;
         // Only the first node has the cluster's name in its configuration.

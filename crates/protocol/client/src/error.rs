@@ -351,6 +351,15 @@ mod tests {
     }
 
     #[test]
+    fn authentication_refusals_are_permanent() {
+        for reason in ["UNAUTHENTICATED", "TOKEN_EXPIRED", "PERMISSION_DENIED"] {
+            let error = CallError::from_status(&status(reason, None));
+            assert_eq!(error.kind, CallErrorKind::Refused, "{reason}");
+            assert!(!error.is_endpoint_failure(), "{reason}");
+        }
+    }
+
+    #[test]
     fn error_with_retry_hint_is_retryable() {
         let error =
             CallError::from_status(&status("STATE_MACHINE_FAULT", Some(Duration::from_secs(2))));

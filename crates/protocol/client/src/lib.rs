@@ -55,6 +55,7 @@ mod reconnect;
 mod spooled;
 mod stream_driver;
 mod supervisor;
+mod tls;
 mod transcript;
 mod unary;
 
@@ -92,6 +93,9 @@ pub struct Client {
 impl Client {
     /// Creates a client for the cluster at `endpoints` (`host:port`, in order of preference).
     /// Connections are opened lazily.
+    ///
+    /// Endpoints of the form `https://host:port` use TLS, as do all endpoints that the client then
+    /// learns from the cluster. See [`Options::ca_pem`]. The two forms cannot be mixed.
     pub fn connect<I, A>(endpoints: I, options: Options) -> Result<Self, CallError>
     where
         I: IntoIterator<Item = A>,
@@ -169,6 +173,8 @@ impl Client {
     /// Returns the known endpoint addresses in order of preference: the configured ones, then those
     /// discovered from the cluster.
     pub fn addresses(&self) -> Vec<String> {
-        self.core.pool.addresses()
+        let scheme = self.core.pool.scheme_prefix();
+        let addresses = self.core.pool.addresses().into_iter();
+        addresses.map(|it| format!("{scheme}{it}")).collect()
     }
 }

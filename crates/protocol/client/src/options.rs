@@ -64,6 +64,9 @@ pub struct Options {
     pub connections_per_endpoint: usize,
     /// Whether to also use endpoints that the cluster advertises.
     pub learn_endpoints: bool,
+    /// The CA certificates to trust for `https://` endpoints, in PEM format. If `None`, the
+    /// system's CA certificates are used.
+    pub ca_pem: Option<Vec<u8>>,
 }
 
 impl Default for Options {
@@ -79,6 +82,7 @@ impl Default for Options {
             streams_per_connection: STREAMS_PER_CONNECTION,
             connections_per_endpoint: CONNECTIONS_PER_ENDPOINT,
             learn_endpoints: true,
+            ca_pem: None,
         }
     }
 }

@@ -22,6 +22,7 @@ use crate::error::{CallError, CallErrorKind};
 use crate::health_probe;
 use crate::hedge::HedgeBudget;
 use crate::options::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, Options};
+use crate::tls::{HTTPS, Tls};
 
 /// Maximum number of endpoints: three sites of eight nodes, plus room for replacements.
 const ENDPOINTS_MAX: usize = 32;
@@ -41,6 +42,8 @@ pub(crate) struct EndpointPool {
     pub(crate) hedges: HedgeBudget,
     options: Options,
     deps: ClientDeps,
+    /// Set if connections are encrypted, which applies to all endpoints or none.
+    tls: Option<Tls>,
 }
 
 struct EndpointState {
@@ -142,10 +145,12 @@ impl EndpointPool {
         let pool = Self {
             endpoints: Mutex::new(Vec::new()),
             hedges: HedgeBudget::default(),
+            tls: Tls::for_addresses(&addresses, options.ca_pem.as_deref())?,
             options,
             deps,
         };
         for address in addresses {
+            let address = address.strip_prefix(HTTPS).unwrap_or(&address).to_owned();
             if uri_of(&address).is_none() {
                 let message = format!("invalid endpoint address `{address}`: expected host:port");
                 return Err(CallError::local(CallErrorKind::Internal, message));
@@ -162,6 +167,11 @@ impl EndpointPool {
             ));
         }
         Ok(pool)
+    }
+
+    /// Returns the prefix with which an address of this pool is written outside the SDK.
+    pub(crate) fn scheme_prefix(&self) -> &'static str {
+        if self.tls.is_some() { HTTPS } else { "" }
     }
 
     /// Returns the known addresses in order of preference.
@@ -278,8 +288,16 @@ impl EndpointPool {
         let target = address.to_owned();
         let activity = ConnectionActivity::default();
         let shared_activity = activity.clone();
+        let tls = self.tls.clone();
         let connector = tower::service_fn(move |_: Uri| {
-            let connecting = deps.dial.dial(target.clone());
+            let (dialing, tls, target) =
+                (deps.dial.dial(target.clone()), tls.clone(), target.clone());
+            let connecting = async move {
+                match tls {
+                    Some(tls) => tls.connect(&target, dialing.await?).await,
+                    None => dialing.await,
+                }
+            };
             let activity = shared_activity.clone();
             activity.record_connecting();
             async move {
@@ -289,7 +307,13 @@ impl EndpointPool {
                 }
             }
         });
+        // The connector adds TLS, so only the requests name the `https` scheme.
+        let origin = match self.tls {
+            Some(_) => format!("{HTTPS}{address}").parse().unwrap_or_default(),
+            None => uri.clone(),
+        };
         let channel = Channel::builder(uri)
+            .origin(origin)
             .executor(SpawnExecutor(spawner))
             .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_TIMEOUT)

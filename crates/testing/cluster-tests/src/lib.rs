@@ -25,6 +25,7 @@ mod error_reasons;
 mod executors;
 mod flood;
 mod free_text;
+mod gate;
 mod hostile_clients;
 mod intake_hook;
 mod isolated_site;

@@ -531,7 +531,7 @@ fn config(site: usize, name: &str, host: HostId, first: Option<&NodeHost>) -> Co
     config.listen.api = SocketAddr::from(([0, 0, 0, 0], API_PORT));
     config.listen.peer = SocketAddr::from(([0, 0, 0, 0], PEER_PORT));
     config.listen.admin = String::new();
-    config.listen.allow_non_loopback = true;
+    config.tls.api = "proxy".to_owned();
     config.listen.advertise_api = address(host, API_PORT).to_string();
     config.listen.advertise_peer = address(host, PEER_PORT).to_string();
     config.cluster.join = first

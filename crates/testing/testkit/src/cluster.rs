@@ -545,14 +545,13 @@ impl LocalNode {
             ..
         } = self;
         let NodeLocation { site, region, .. } = &self.location;
-        let non_loopback = self.location.ip.is_some();
         let data = self.data.display();
         let text = format!(
             "[cluster]\nname = \"local\"\n\
              [site]\nname = \"{site}\"\nregion = \"{region}\"\n\
              [node]\nname = \"{name}\"\ndata_dir = \"{data}\"\n\
              [listen]\napi = \"{api}\"\npeer = \"{peer}\"\nadmin = \"{admin}\"\n\
-             allow_non_loopback = {non_loopback}\n\
+             [tls]\napi = \"proxy\"\n\
              [log]\nlevel = \"warn\"\n"
         );
         std::fs::write(&self.config, text)?;

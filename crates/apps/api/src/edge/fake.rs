@@ -241,7 +241,7 @@ pub(crate) fn edge_with_locator(locator: Arc<dyn CellLocator>) -> (Edge, Arc<Fak
         stats_source: fake.clone(),
         locator,
         streams: StreamRegistry::new(2),
-        rpc: Arc::new(requests::metrics::RpcMetrics::new().expect("compiled in")),
+        rpc: Arc::new(requests::metrics::RpcMetrics::new([&proto_api::v1::SCHEMA])),
         tracer: platform::Tracer::default(),
         clock: Arc::new(platform::memory::ManualClock::default()),
     });

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body::Body as _;
-use listener::Health;
 use ports::StreamResponse;
 use prost::Message;
 use proto_api::v1::stream_conversation_request::Request as CustomerRequest;
@@ -20,7 +19,7 @@ use tower::Service;
 
 use super::*;
 use crate::edge::fake;
-use crate::routes;
+use crate::server::open_access::admin_routes;
 
 /// Returns the next data frame of a response body, or `None` if none arrives within one second.
 async fn next_frame(body: &mut Body) -> Option<Bytes> {
@@ -35,8 +34,7 @@ async fn next_frame(body: &mut Body) -> Option<Bytes> {
 #[tokio::test(start_paused = true)]
 async fn grpc_web_stream_stays_open_after_request_body_ends() {
     let (edge, fake) = fake::edge();
-    let node = routes(&edge, &edge.full_method_table(), &Health::new().await, &[]);
-    let mut node = node.expect("the schema is well formed");
+    let mut node = admin_routes(&edge, &[]).await;
     let begin = StreamConversationRequest {
         request: Some(CustomerRequest::Start(ConversationStreamStart {
             conversation_id: "c1-7".into(),

@@ -1,8 +1,8 @@
 //! CORS: controls which browser origins may call the API.
 //!
 //! A request with an `Origin` header reaches a service only if the origin is allowed. Requests
-//! without that header, which includes all non-browser clients, are unaffected. There is no
-//! authentication yet, so an allowed origin can do anything that any other client can.
+//! without that header, which includes all non-browser clients, are unaffected. An allowed
+//! origin may send any header, including `authorization`, and needs a token like any other client.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};

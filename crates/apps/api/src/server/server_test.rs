@@ -3,7 +3,7 @@
 use grpc::api::v1::cluster_service_client::ClusterServiceClient;
 use grpc::api::v1::conversation_service_client::ConversationServiceClient;
 use proto_api::v1::{CheckRoutingConfigRequest, OpenRequest, SendRequest};
-use requests::limits;
+use requests::{PUBLIC_PACKAGE, limits};
 use tonic::body::Body;
 use tonic::codegen::http::{HeaderMap, Request, StatusCode, Version, request};
 use tonic::{Code, Status};
@@ -15,7 +15,7 @@ use crate::edge::fake;
 
 #[test]
 fn reflection_exposes_only_the_public_package_and_error_details() {
-    let schema = public_schema().expect("compiled in");
+    let schema = public_schema(&MethodTable::default()).expect("compiled in");
     let services: Vec<_> = schema
         .file
         .iter()
@@ -49,13 +49,7 @@ const ALLOWED_ORIGIN: &str = "https://desk.example";
 /// Returns a node's routes, which can be called without a network.
 async fn node() -> Routes {
     let (edge, _fake) = fake::edge();
-    let made = routes(
-        &edge,
-        &edge.full_method_table(),
-        &Health::new().await,
-        &[ALLOWED_ORIGIN.to_owned()],
-    );
-    made.expect("the schema is well formed")
+    open_access::admin_routes(&edge, &[ALLOWED_ORIGIN.to_owned()]).await
 }
 
 /// Returns the status code, reason and `limitBytes` metadata of a refusal.
@@ -143,14 +137,17 @@ fn drain_request(content_type: &str) -> request::Builder {
 async fn only_allowed_origins_can_call() {
     let preflight = Request::options("/antiphon.api.v1.ClusterService/Drain")
         .header("access-control-request-method", "POST")
-        .header("access-control-request-headers", "content-type,x-grpc-web");
+        .header(
+            "access-control-request-headers",
+            "authorization,content-type,x-grpc-web",
+        );
     let (status, headers) = http_call(preflight.header("origin", ALLOWED_ORIGIN)).await;
     assert_eq!(status, StatusCode::OK);
     assert_eq!(headers["access-control-allow-origin"], ALLOWED_ORIGIN);
     assert_eq!(headers["access-control-allow-methods"], "POST");
     assert_eq!(
         headers["access-control-allow-headers"],
-        "content-type,x-grpc-web"
+        "authorization,content-type,x-grpc-web"
     );
     let (status, headers) =
         http_call(drain_request("application/grpc-web").header("origin", ALLOWED_ORIGIN)).await;

@@ -139,6 +139,16 @@ pub fn load_new(
     })
 }
 
+/// Returns the arguments of `init` or `join`, with a certificate from the cluster's CA selected if
+/// other machines can reach the API port and the operator has made no choice. An existing file is
+/// never changed, so it must state the choice itself.
+pub fn with_default_api_tls(mut args: NodeConfigArgs) -> Result<NodeConfigArgs, CliError> {
+    if !config_path(&args).exists() && load_new(&args, &[])?.config.needs_api_tls_choice() {
+        args.api_tls = Some("cluster".to_owned());
+    }
+    Ok(args)
+}
+
 /// Returns a `CONFIG_INVALID` failure with the given message.
 pub fn invalid(message: &str) -> CliError {
     let failure = CliError::new(message).with_reason("CONFIG_INVALID");
@@ -198,6 +208,7 @@ fn flags(
         ("node.data_dir", &args.data),
         ("listen.api", &args.api),
         ("listen.peer", &args.peer),
+        ("tls.api", &args.api_tls),
     ];
     let mut flags: Vec<(String, String)> = named
         .into_iter()
@@ -348,6 +359,20 @@ mod tests {
         let again = LayeredConfig::load(&sources).unwrap();
         assert_eq!(again.config, layered.config);
         assert_eq!(again.config.cluster.join, ["a:1", "b:2"]);
+    }
+
+    #[test]
+    fn new_node_uses_the_cluster_ca_unless_it_is_on_loopback_or_told_otherwise() {
+        let mode = |set: &[&str]| {
+            let args = with_default_api_tls(args("fra", set)).unwrap();
+            load_new(&args, &[]).unwrap().config.tls.api
+        };
+        assert_eq!(mode(&[]), "auto");
+        assert_eq!(mode(&["listen.api=10.0.0.1:7400"]), "cluster");
+        assert_eq!(
+            mode(&["listen.api=10.0.0.1:7400", "tls.api=proxy"]),
+            "proxy"
+        );
     }
 
     #[test]

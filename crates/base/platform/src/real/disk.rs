@@ -6,7 +6,7 @@
 //! retried here, so that no caller mistakes a temporary shortage for a broken disk.
 
 use std::fs::{self, File, FileType, OpenOptions, TryLockError};
-use std::io;
+use std::io::{self, Read as _};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -182,6 +182,15 @@ impl Disk for RealDisk {
             trailer_error: Mutex::new(None),
         });
         Ok(Arc::new(RealFile { file, worker }))
+    }
+
+    async fn read(&self, path: &Path, len: usize) -> io::Result<Bytes> {
+        self.run("read", path, move |path| {
+            let mut bytes = Vec::new();
+            File::open(path)?.take(len as u64).read_to_end(&mut bytes)?;
+            Ok(bytes.into())
+        })
+        .await
     }
 
     async fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {

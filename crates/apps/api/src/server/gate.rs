@@ -1,0 +1,251 @@
+//! The gate: authenticates every call, applies the rate limits and checks the caller's role.
+//!
+//! Invariant: a call reaches a handler only if its RPC has an access rule and the rule admits the
+//! caller. Only health checks and reflection need no rule. The handler finds the [`Caller`] in the
+//! request's extensions and checks the object.
+
+mod client_address;
+mod rate_limit;
+mod request_body;
+mod revocation;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use config::RateLimitConfig;
+use futures::future::{self, BoxFuture};
+use futures::{FutureExt, TryFutureExt};
+use ipnet::IpNet;
+use listener::RemoteAddress;
+use platform::Executor;
+use ports::{Authenticator, Caller};
+use proto_api::rpc::RpcInfo;
+use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
+use requests::errors::{self, RefusalExt, permission_denied, unauthenticated};
+use requests::methods::MethodTable;
+use tonic::Status;
+use tonic::codegen::http::header::AUTHORIZATION;
+use tonic::codegen::http::{HeaderMap, Request, Response};
+use tonic::service::AxumBody;
+use tower::{Layer, Service};
+
+use self::client_address::client_address;
+use self::rate_limit::{Budget, RateLimits};
+use self::request_body::{DeadlineBody, ThrottledBody};
+use self::revocation::Credential;
+use crate::edge::Edge;
+
+/// The path prefix of the health service. It has no rate limit, because a load balancer or the SDK
+/// would take a refusal for a dead node.
+const HEALTH: &str = "/grpc.health.v1.Health/";
+/// The path prefixes of the reflection services.
+const REFLECTION: [&str; 2] = [
+    "/grpc.reflection.v1.ServerReflection/",
+    "/grpc.reflection.v1alpha.ServerReflection/",
+];
+
+/// Determines who may call the API, and how often.
+#[derive(Clone)]
+pub struct AccessControl {
+    /// Verifies bearer tokens.
+    pub authenticator: Arc<dyn Authenticator>,
+    /// The request rate limits of this node.
+    pub rate_limits: RateLimitConfig,
+    /// The proxies whose `X-Forwarded-For` header is believed.
+    pub trusted_proxies: Vec<IpNet>,
+    /// Runs the tasks that end a stream when its credential becomes invalid.
+    pub executor: Executor,
+}
+
+/// A layer that applies the gate to the API services.
+#[derive(Clone)]
+pub(super) struct GateLayer(Arc<Gate>);
+
+impl GateLayer {
+    /// Creates a gate that enforces the access rules of all schemas in `methods`.
+    pub(super) fn new(edge: &Edge, methods: &MethodTable, access: AccessControl) -> Self {
+        let rpcs = methods.schemas().flat_map(|schema| schema.rpcs);
+        Self(Arc::new(Gate {
+            rpcs: rpcs.map(|rpc| (rpc.path, rpc)).collect(),
+            limits: Arc::new(RateLimits::new(&access.rate_limits, edge.rpc().clone())),
+            edge: edge.clone(),
+            access,
+        }))
+    }
+}
+
+impl<S> Layer<S> for GateLayer {
+    type Service = GateService<S>;
+
+    fn layer(&self, inner: S) -> GateService<S> {
+        GateService {
+            gate: self.0.clone(),
+            inner,
+        }
+    }
+}
+
+struct Gate {
+    rpcs: BTreeMap<&'static str, &'static RpcInfo>,
+    limits: Arc<RateLimits>,
+    edge: Edge,
+    access: AccessControl,
+}
+
+/// A request that has passed the gate, and the credential to watch if it starts a stream.
+type Admitted = (Request<AxumBody>, Option<Credential>);
+
+impl Gate {
+    fn admit(&self, mut request: Request<AxumBody>) -> Result<Admitted, Status> {
+        let path = request.uri().path();
+        if path.starts_with(HEALTH) {
+            return Ok((request, None));
+        }
+        let remote = request.extensions().get::<RemoteAddress>();
+        let proxies = &self.access.trusted_proxies;
+        let address = remote.map(|from| client_address(from.0.ip(), request.headers(), proxies));
+        let mut caller = Caller {
+            principal: None,
+            address,
+        };
+        let (is_stream, credential) = match self.rpcs.get(path) {
+            Some(rpc) => {
+                let credential = self.authorize(rpc, request.headers(), &mut caller);
+                (rpc.streaming, credential.map_err(errors::status)?)
+            }
+            None if REFLECTION.iter().any(|prefix| path.starts_with(prefix)) => {
+                self.charge(&caller).map_err(errors::status)?;
+                (true, None)
+            }
+            None => return Err(Status::unimplemented("the API has no such method")),
+        };
+        let budget = is_stream.then(|| Budget::of(&caller));
+        request.extensions_mut().insert(caller);
+        // Handlers identify the caller by the principal, and never see the token.
+        request.headers_mut().remove(AUTHORIZATION);
+        let request = request.map(|body| match budget {
+            Some(budget) if budget.is_unlimited() => body,
+            Some(budget) => AxumBody::new(ThrottledBody::new(body, self.limits.clone(), budget)),
+            None => AxumBody::new(DeadlineBody::new(body)),
+        });
+        Ok((request, credential))
+    }
+
+    /// Sets the principal of `caller`, and checks its rate limits and its role. Returns the
+    /// credential if the RPC is a stream that needs one.
+    fn authorize(
+        &self,
+        rpc: &RpcInfo,
+        headers: &HeaderMap,
+        caller: &mut Caller,
+    ) -> Result<Option<Credential>, Refusal> {
+        if rpc.public {
+            return self.charge(caller).map(|()| None);
+        }
+        let authenticator = &self.access.authenticator;
+        // Subscribe first, so that a revocation right after the check is not missed.
+        let changes = rpc.streaming.then(|| authenticator.changes());
+        let verified =
+            bearer_token(headers).and_then(|token| Ok((token, authenticator.authenticate(token)?)));
+        let (token, principal) = match verified {
+            Ok(verified) => verified,
+            // This node is behind, and the client should try another one.
+            Err(refused) if refused.reason() == ErrorReason::ClusterForming => return Err(refused),
+            Err(refused) => return self.charge(caller).and(Err(refused)),
+        };
+        let denied = (!rpc.allows(&principal)).then(|| denial(rpc, &principal));
+        let credential = changes.map(|changes| Credential {
+            token: token.to_owned(),
+            principal: principal.clone(),
+            changes,
+            authenticator: authenticator.clone(),
+            edge: self.edge.clone(),
+        });
+        caller.principal = Some(principal);
+        self.charge(caller)?;
+        denied.map_or(Ok(credential), Err)
+    }
+
+    fn charge(&self, caller: &Caller) -> Result<(), Refusal> {
+        self.limits.charge(&Budget::of(caller))
+    }
+}
+
+/// Returns the token in the only `authorization` header.
+fn bearer_token(headers: &HeaderMap) -> Result<&str, Refusal> {
+    let mut values = headers.get_all(AUTHORIZATION).iter();
+    let Some(value) = values.next() else {
+        return Err(unauthenticated(
+            "this call needs a credential; send a token or an API key in the header \
+             `authorization: Bearer TOKEN`",
+        ));
+    };
+    match value.to_str().ok().and_then(|text| text.split_once(' ')) {
+        Some((scheme, token))
+            if scheme.eq_ignore_ascii_case("bearer") && values.next().is_none() =>
+        {
+            Ok(token.trim())
+        }
+        _ => Err(unauthenticated(
+            "the request must have one `authorization` header, of the form `Bearer TOKEN`",
+        )),
+    }
+}
+
+/// Returns the refusal for a caller that the RPC's access rule does not admit.
+fn denial(rpc: &RpcInfo, principal: &Principal) -> Refusal {
+    let method = rpc.path.rsplit('.').next().unwrap_or(rpc.path);
+    match principal.role() {
+        Role::Integration if rpc.scope.is_empty() => {
+            permission_denied(format!("an API key cannot call {method}"))
+        }
+        Role::Integration => {
+            let scope = rpc.scope;
+            permission_denied(format!("{method} needs an API key with the scope {scope}"))
+                .with("scope", scope)
+        }
+        role => {
+            let role = role.as_str_name().trim_start_matches("ROLE_");
+            let role = role.to_lowercase();
+            permission_denied(format!("the {role} role cannot call {method}")).with("role", role)
+        }
+    }
+}
+
+/// A service that passes only admitted calls to `inner`.
+#[derive(Clone)]
+pub(super) struct GateService<S> {
+    gate: Arc<Gate>,
+    inner: S,
+}
+
+impl<S> Service<Request<AxumBody>> for GateService<S>
+where
+    S: Service<Request<AxumBody>, Response = Response<AxumBody>>,
+    S::Future: Send + 'static,
+    S::Error: Send + 'static,
+{
+    type Response = Response<AxumBody>;
+    type Error = S::Error;
+    type Future = BoxFuture<'static, Result<Response<AxumBody>, S::Error>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.inner.poll_ready(context)
+    }
+
+    fn call(&mut self, request: Request<AxumBody>) -> Self::Future {
+        match self.gate.admit(request) {
+            Err(status) => future::ready(Ok(status.into_http())).boxed(),
+            Ok((request, None)) => self.inner.call(request).boxed(),
+            Ok((request, Some(credential))) => {
+                let executor = self.gate.access.executor.clone();
+                let guard = move |response| credential.guard(response, &executor);
+                self.inner.call(request).map_ok(guard).boxed()
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod gate_test;

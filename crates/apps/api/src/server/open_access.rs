@@ -1,0 +1,53 @@
+//! Routes for tests that are not about access control.
+
+use std::sync::Arc;
+
+use config::RateLimitConfig;
+use listener::Health;
+use platform::Executor;
+use ports::Authenticator;
+use proto_api::v1::{Principal, Refusal, Role};
+use tokio::sync::watch;
+use tonic::codegen::http::header::AUTHORIZATION;
+use tonic::codegen::http::{HeaderValue, Request};
+use tonic::service::{AxumBody, Routes};
+use tower::util::MapRequestLayer;
+
+use super::{AccessControl, routes};
+use crate::edge::Edge;
+
+/// Accepts every token as a built-in admin's.
+struct AlwaysAdmin;
+
+impl Authenticator for AlwaysAdmin {
+    fn authenticate(&self, _token: &str) -> Result<Principal, Refusal> {
+        Ok(Principal {
+            role: Role::Admin.into(),
+            name: "system:test".to_owned(),
+            ..Principal::default()
+        })
+    }
+
+    fn changes(&self) -> watch::Receiver<u64> {
+        watch::channel(0).1
+    }
+}
+
+/// Returns the routes of `edge`, on which every request is made by an admin.
+pub(crate) async fn admin_routes(edge: &Edge, origins: &[String]) -> Routes {
+    let access = AccessControl {
+        authenticator: Arc::new(AlwaysAdmin),
+        rate_limits: RateLimitConfig::default(),
+        trusted_proxies: Vec::new(),
+        executor: Executor::new("test", tokio::runtime::Handle::current()),
+    };
+    let (methods, health) = (edge.full_method_table(), Health::new().await);
+    let routes = routes(edge, &methods, &health, origins, access);
+    let sign = MapRequestLayer::new(|mut request: Request<AxumBody>| {
+        let token = HeaderValue::from_static("Bearer admin");
+        request.headers_mut().insert(AUTHORIZATION, token);
+        request
+    });
+    let routes = routes.expect("the schema is well formed");
+    Routes::from(routes.into_axum_router().layer(sign))
+}

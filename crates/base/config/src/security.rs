@@ -1,0 +1,205 @@
+//! Interprets and validates the keys for TLS, proxies, webhook networks and single sign-on.
+
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+
+use crate::check::{ConfigProblem, push};
+use crate::{Config, OidcConfig, ProxyConfig, TlsConfig, is_loopback_address};
+
+/// The valid values of `tls.api`.
+pub(crate) const API_TLS_CHOICES: &[&str] = &["auto", "files", "cluster", "proxy"];
+
+/// Where the API port's certificate comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ApiTlsMode {
+    /// The node serves plain text, on loopback or behind a proxy that terminates TLS.
+    Plain,
+    /// The operator provides the certificate and key as files.
+    Files,
+    /// The cluster's CA issues the certificate.
+    Cluster,
+}
+
+impl TlsConfig {
+    /// Returns how the API port is encrypted, with `auto` resolved.
+    #[must_use]
+    pub fn api_mode(&self) -> ApiTlsMode {
+        match self.api.as_str() {
+            "cluster" => ApiTlsMode::Cluster,
+            "proxy" => ApiTlsMode::Plain,
+            "auto" if self.cert_file.is_empty() => ApiTlsMode::Plain,
+            _ => ApiTlsMode::Files,
+        }
+    }
+}
+
+impl ProxyConfig {
+    /// Returns the trusted networks, without the entries that validation rejects.
+    #[must_use]
+    pub fn trusted_networks(&self) -> Vec<IpNet> {
+        let entries = self.trusted.iter();
+        entries.filter_map(|entry| parse_network(entry)).collect()
+    }
+}
+
+impl Config {
+    /// Returns true if other machines can reach the API port and no choice about TLS has been made.
+    #[must_use]
+    pub fn needs_api_tls_choice(&self) -> bool {
+        let is_undecided = self.tls.api == "auto" && self.tls.cert_file.is_empty();
+        is_undecided && !self.listen.api.ip().to_canonical().is_loopback()
+    }
+}
+
+/// Parses a network in CIDR notation, or a single IP address.
+#[must_use]
+pub fn parse_network(text: &str) -> Option<IpNet> {
+    let single = || text.parse::<IpAddr>().ok().map(IpNet::from);
+    text.parse().ok().or_else(single)
+}
+
+pub(crate) fn check(config: &Config, found: &mut Vec<ConfigProblem>) {
+    check_tls(config, found);
+    check_oidc(&config.oidc, found);
+    for (key, entries) in [
+        ("proxy.trusted", &config.proxy.trusted),
+        (
+            "webhooks.allowed_networks",
+            &config.webhooks.allowed_networks,
+        ),
+    ] {
+        for entry in entries.iter().filter(|it| parse_network(it).is_none()) {
+            let message =
+                format!("\"{entry}\" is not an IP address or a network such as 10.0.0.0/8");
+            push(found, key, message);
+        }
+    }
+}
+
+fn check_tls(config: &Config, found: &mut Vec<ConfigProblem>) {
+    let tls = &config.tls;
+    if !API_TLS_CHOICES.contains(&tls.api.as_str()) {
+        let choices = API_TLS_CHOICES.join(", ");
+        return push(
+            found,
+            "tls.api",
+            format!("\"{}\" is not one of {choices}", tls.api),
+        );
+    }
+    if config.needs_api_tls_choice() {
+        let message = format!(
+            "{} is reachable from other machines and needs TLS; set tls.cert_file and \
+             tls.key_file to use your own certificate, tls.api = \"cluster\" to use one from the \
+             cluster's CA, or tls.api = \"proxy\" if a proxy terminates TLS",
+            config.listen.api
+        );
+        push(found, "listen.api", message);
+    }
+    let uses_files = tls.api_mode() == ApiTlsMode::Files;
+    for (key, file) in [
+        ("tls.cert_file", &tls.cert_file),
+        ("tls.key_file", &tls.key_file),
+    ] {
+        if uses_files && file.is_empty() {
+            push(found, key, "is required to serve TLS from files");
+        } else if !uses_files && !file.is_empty() {
+            let message = "has no effect; set tls.api = \"files\" and both files, or remove it";
+            push(found, key, message);
+        }
+    }
+}
+
+fn check_oidc(oidc: &OidcConfig, found: &mut Vec<ConfigProblem>) {
+    if oidc.issuer.is_empty() {
+        if *oidc != OidcConfig::default() {
+            push(
+                found,
+                "oidc.issuer",
+                "is required if other oidc keys are set",
+            );
+        }
+        return;
+    }
+    if !is_issuer(&oidc.issuer) {
+        // The value is not echoed, because it may contain a password.
+        let message = "must be an https:// URL without credentials, a query or a fragment; \
+                       http:// is allowed only for a loopback address";
+        push(found, "oidc.issuer", message);
+    }
+    if oidc.client_id.is_empty() {
+        push(found, "oidc.client_id", "is required if oidc.issuer is set");
+    }
+    let groups = [
+        &oidc.admin_groups,
+        &oidc.supervisor_groups,
+        &oidc.agent_groups,
+    ];
+    if groups.iter().all(|groups| groups.is_empty()) {
+        let message = "admits nobody; set oidc.admin_groups, oidc.supervisor_groups or \
+                       oidc.agent_groups";
+        push(found, "oidc.issuer", message);
+    }
+}
+
+fn is_issuer(url: &str) -> bool {
+    let Some((scheme, rest)) = url.split_once("://") else {
+        return false;
+    };
+    let host = rest.split('/').next().unwrap_or_default();
+    let is_loopback = is_loopback_address(host) || is_loopback_address(&format!("{host}:80"));
+    let is_forbidden = |letter: char| "@?#\\".contains(letter) || !letter.is_ascii_graphic();
+    !host.is_empty()
+        && !rest.contains(is_forbidden)
+        && (scheme == "https" || (scheme == "http" && is_loopback))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn problem_keys(change: impl FnOnce(&mut Config)) -> Vec<String> {
+        let (mut config, mut found) = (Config::default(), Vec::new());
+        change(&mut config);
+        check(&config, &mut found);
+        found.into_iter().map(|problem| problem.key).collect()
+    }
+
+    #[test]
+    fn certificate_and_key_files_are_set_together() {
+        let only_certificate = problem_keys(|config| config.tls.cert_file = "a.pem".into());
+        assert_eq!(only_certificate, ["tls.key_file"]);
+        let only_key = problem_keys(|config| config.tls.key_file = "a.pem".into());
+        assert_eq!(only_key, ["tls.key_file"]);
+        let neither = problem_keys(|config| config.tls.api = "files".into());
+        assert_eq!(neither, ["tls.cert_file", "tls.key_file"]);
+    }
+
+    #[test]
+    fn networks_are_addresses_or_cidr_blocks() {
+        let keys = problem_keys(|config| {
+            config.proxy.trusted = vec!["10.0.0.0/8".into(), "::1".into(), "lb.example".into()];
+            config.webhooks.allowed_networks = vec!["10.0.0.0/33".into()];
+        });
+        assert_eq!(keys, ["proxy.trusted", "webhooks.allowed_networks"]);
+    }
+
+    #[test]
+    fn issuer_needs_https_unless_it_is_on_loopback() {
+        for valid in [
+            "https://id.example/realms/a",
+            "http://127.0.0.1:9000",
+            "http://localhost",
+        ] {
+            assert!(is_issuer(valid), "{valid}");
+        }
+        for invalid in [
+            "id.example",
+            "http://id.example",
+            "https://a:b@id.example",
+            "https://",
+        ] {
+            assert!(!is_issuer(invalid), "{invalid}");
+        }
+    }
+}
