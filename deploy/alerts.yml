@@ -268,3 +268,21 @@ groups:
         annotations:
           summary: "Cell {{ $labels.cell }} raised the alarm {{ $labels.kind }}"
           runbook: "runbook.md#cell-alarm"
+
+      - alert: RecordQuotaNearlyFull
+        expr: max by (group) (antiphon_record_store_bytes / antiphon_record_store_quota_bytes) > 0.8
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The records of {{ $labels.group }} use {{ $value | humanizePercentage }} of their quota"
+          runbook: "runbook.md#record-quota-nearly-full"
+
+      # The counter is replicated. `min` ignores the jump on a node that is catching up.
+      - alert: WorkerMissedEvents
+        expr: min by (group, worker) (increase(antiphon_worker_missed_events_total[15m])) > 0
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Worker {{ $labels.worker }} missed events of {{ $labels.group }}"
+          runbook: "runbook.md#worker-missed-events"

@@ -443,3 +443,28 @@ tests:
         exp_samples:
           - { labels: '{cell="main"}', value: 1 }
           - { labels: '{cell="other"}', value: 1 }
+
+  - name: a record store nears its quota and a worker is overrun
+    interval: 15s
+    input_series:
+      - series: 'antiphon_record_store_bytes{group="c1", instance="fra"}'
+        values: "850x40"
+      - series: 'antiphon_record_store_quota_bytes{group="c1", instance="fra"}'
+        values: "1000x40"
+      - series: 'antiphon_record_store_bytes{group="control", instance="fra"}'
+        values: "750x40"
+      - series: 'antiphon_record_store_quota_bytes{group="control", instance="fra"}'
+        values: "1000x40"
+      - series: 'antiphon_worker_missed_events_total{group="c1", worker="webhooks", instance="fra"}'
+        values: "0x20 500x20"
+      - series: 'antiphon_worker_missed_events_total{group="control", worker="webhooks", instance="fra"}'
+        values: "7x40"
+    promql_expr_test:
+      - expr: count by (group) (ALERTS{alertname="RecordQuotaNearlyFull", alertstate="firing"})
+        eval_time: 9m
+        exp_samples:
+          - { labels: '{group="c1"}', value: 1 }
+      - expr: count by (group) (ALERTS{alertname="WorkerMissedEvents", alertstate="firing"})
+        eval_time: 9m
+        exp_samples:
+          - { labels: '{group="c1"}', value: 1 }

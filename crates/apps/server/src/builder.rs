@@ -411,11 +411,16 @@ fn serve_peers(
 fn service_context(
     env: &Env,
     (storage, deps): (&NodeStorage, &NodeDeps),
-    (_control, _inner): (&ControlPlane, &NodeServices),
+    (control, inner): (&ControlPlane, &NodeServices),
     stop: &CancellationToken,
 ) -> ServiceContext {
     let (keyring, config) = (storage.keys.keyring().clone(), deps.live.subscribe());
-    let store = Store::new(record_store::placeholder(), keyring.clone(), config.clone());
+    let records = record_store::ClusterRecords::new(
+        Arc::new(inner.forwarder.clone()),
+        (Arc::new(control.group.clone()), control.state.clone()),
+        inner.cells.clone(),
+    );
+    let store = Store::new(Arc::new(records), keyring.clone(), config.clone());
     ServiceContext {
         env: env.clone(),
         vault: Vault::new(env.clone(), store.clone(), keyring.clone()),
@@ -539,13 +544,18 @@ fn serve_admin(
     env: &Env,
     listener: Option<Box<dyn Listener>>,
     (storage, node_status, quorum_probe): (&NodeStorage, &Arc<NodeStatus>, QuorumProbe),
-    (rpc, telemetry, deps): (Arc<RpcMetrics>, Telemetry, &NodeDeps),
+    (rpc, telemetry, deps, features): (Arc<RpcMetrics>, Telemetry, &NodeDeps, &Services),
     state: http_admin::HealthState,
 ) -> Option<Server> {
     let identity = &storage.identity;
     let metrics = MetricsCollector {
         status: node_status.clone(),
-        registry: status::metrics::registry(node_status, &rpc, &telemetry),
+        registry: status::metrics::registry(
+            features.metrics.clone(),
+            node_status,
+            &rpc,
+            &telemetry,
+        ),
         quorum_probe,
         dir: storage.dir.clone(),
         log_output: deps.logs.as_ref().and_then(|logs| logs.output.clone()),
@@ -554,10 +564,10 @@ fn serve_admin(
             node: identity.node_name.clone(),
         },
     };
-    let metrics = Arc::new(metrics);
+    let metrics = Arc::new((metrics, features.runner.clone()));
     let render = move |is_ready| {
         let metrics = metrics.clone();
-        async move { metrics.render(is_ready).await }
+        async move { crate::metrics::render(&metrics.0, &metrics.1, is_ready).await }
     };
     let callers = ListenerRole::Clients(ServiceSet {
         metrics: None,
@@ -597,7 +607,7 @@ pub(crate) async fn build_node(
         env,
         listeners.admin,
         (&storage, &inner.node_status, probe),
-        (client_services.rpc, telemetry.clone(), &deps),
+        (client_services.rpc, telemetry.clone(), &deps, &features),
         readiness_state.subscribe(),
     );
     let running = Arc::new(RunningNode {
@@ -622,6 +632,7 @@ pub(crate) async fn build_node(
         node_admin: inner.node_admin,
         spool: inner.spool,
         keys,
+        services: context,
         live: deps.live,
     });
     let reconciler = Reconciler {

@@ -234,6 +234,7 @@ impl NodeInspector {
             at: cell.view.now(),
             wall_ms,
             command: Command::MatchMore,
+            txn: None,
         };
         let payload = Bytes::from(codec::cell::encode_entry(&entry));
         let proposed = cell.group.propose(term, payload).await;

@@ -19,6 +19,7 @@ mod disk_tokens;
 mod drain;
 mod introspect;
 mod keys;
+mod metrics;
 mod services;
 mod start;
 
@@ -32,10 +33,10 @@ pub use bootstrap::{InitOptions, NodeError, check_recorded_conflict, init};
 pub use control_state::CONTROL_NAME;
 pub use disk_tokens::{recovery_token, setup_token};
 pub use introspect::{NodeInspector, ReplicaObservation};
+pub use metrics::{reference as metrics_reference, table as metrics_table};
 pub use node_admin::ProcessHandles;
 pub use spool::SpoolStore;
 pub use start::{Node, archive_options, production, run, run_in_process};
-pub use status::metrics::reference_markdown as metrics_reference;
 pub use status::timing_profiles;
 pub use topology::command::TimingProfile;
 pub use verify::{

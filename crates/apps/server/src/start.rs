@@ -69,6 +69,7 @@ pub(crate) struct RunningNode {
     pub(crate) node_admin: LocalNodeAdmin,
     pub(crate) spool: Spool,
     pub(crate) keys: Arc<dyn KeyHost>,
+    pub(crate) services: service_kit::ServiceContext,
     pub(crate) live: LiveConfig,
     /// Holds the data directory lock until shutdown completes.
     pub(crate) data: parking_lot::Mutex<Option<DataDir>>,
@@ -120,6 +121,16 @@ impl Node {
     #[must_use]
     pub fn inspector(&self) -> crate::introspect::NodeInspector {
         crate::introspect::NodeInspector::new(self.running.clone())
+    }
+
+    /// Returns this node's client for the record stores of all Raft groups.
+    pub fn store(&self) -> &service_kit::Store {
+        &self.running.services.store
+    }
+
+    /// Returns the facilities that this node provides to its services.
+    pub fn service_context(&self) -> &service_kit::ServiceContext {
+        &self.running.services
     }
 
     /// Returns the manager of this node's cell replicas.

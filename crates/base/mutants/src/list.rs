@@ -313,4 +313,10 @@ mutants! {
     /// Two agents of other cells are requested for one conversation at the same time.
     ClaimedTwice = "claimed-twice"
         breaks "a conversation has at most one remote agent request";
+    /// A transaction may give a record a unique index key that another record already has.
+    UniqueKeyUnchecked = "unique-key-unchecked"
+        breaks "unique keys stay unique";
+    /// A worker's cursor advances past an event that the worker has not handled.
+    CursorSkipsEvent = "cursor-skips-event"
+        breaks "a worker sees every event at least once";
 }

@@ -8,6 +8,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use mutants::mutant;
+use records::{Time, Txn};
 
 use super::archive::SEALS_MAX;
 use super::checkpoint::Digest;
@@ -18,6 +19,7 @@ use super::decide::{self, subject_of};
 use super::event::{Alarm, DeadlineSubject, Event};
 use super::event_batch::EventBatch;
 use super::evolve::evolve;
+use super::feed;
 use super::matching::{CurrentConversation, MATCHES_MAX};
 use super::refusal::Refusal;
 use super::reply::{CommandResult, Reply, Ticked};
@@ -90,7 +92,12 @@ impl Cell {
         let reply = match &entry.command {
             Command::Tick(tick) => Ok(CommandResult::Ticked(run.tick(tick))),
             Command::MatchMore => Ok(CommandResult::Nothing),
-            command => run.command(command),
+            Command::Txn(txn) => {
+                let time = run.time();
+                let result = run.state.records.apply(txn, time);
+                Ok(CommandResult::Txn(Box::new(result)))
+            }
+            command => run.command(command, entry.txn.as_deref()),
         };
         let classes_left = run.update_routing_classes();
         let configs_left = run.repin();
@@ -129,8 +136,25 @@ impl ApplyContext<'_> {
         self.state.record_occupancy((before, now), wall_ms);
     }
 
+    fn time(&self) -> Time {
+        Time {
+            at_ms: self.state.meta.now.0,
+            wall_ms: self.state.meta.wall_ms,
+        }
+    }
+
+    /// Applies events that the cell itself caused.
     fn evolve(&mut self, events: Vec<Event>) {
+        self.evolve_for(None, events);
+    }
+
+    /// Applies events, and appends the business events among them to the feed.
+    fn evolve_for(&mut self, cause: Option<&Command>, events: Vec<Event>) {
         for event in &events {
+            if let Some(reported) = feed::business_event(self.state, event, cause) {
+                let wall_ms = self.state.meta.wall_ms;
+                self.state.records.append_event(reported, wall_ms);
+            }
             evolve(self.state, event);
         }
         if self.events.is_empty() {
@@ -140,7 +164,7 @@ impl ApplyContext<'_> {
         }
     }
 
-    fn command(&mut self, command: &Command) -> Reply {
+    fn command(&mut self, command: &Command, txn: Option<&Txn>) -> Reply {
         if let Command::Reserve(request) = command {
             self.state.ensure_class_for_request(&request.criteria);
         }
@@ -150,17 +174,44 @@ impl ApplyContext<'_> {
             let done = decide::decide(&mut batch, command)?;
             Ok((batch.finish(), done))
         }));
+        let txn = txn.filter(|txn| self.state.records.receipt(&txn.request_id).is_none());
         match outcome {
             Ok(Ok((events, done))) => {
-                self.evolve(events);
+                // A repeated request returns its first result without events.
+                if let Some(txn) = txn.filter(|_| !events.is_empty()) {
+                    self.write_attached(txn, command, &done)?;
+                }
+                self.evolve_for(Some(command), events);
                 if let Command::LeaderStarted(started) = command {
                     self.state.meta.wall_ms = self.state.meta.wall_ms.max(started.wall_ms);
                 }
                 Ok(done)
             }
-            Ok(Err(refusal)) => Err(refusal),
+            Ok(Err(refusal @ Refusal::RequestIdReused { .. })) => Err(refusal),
+            Ok(Err(refusal)) => {
+                txn.map_or(Ok(()), |txn| self.state.records.check(txn))?;
+                Err(refusal)
+            }
             Err(_) => Err(self.handle_defect(subject_of(self.state, command))),
         }
+    }
+
+    /// Writes the transaction of a command that is about to take effect, or refuses the command.
+    fn write_attached(
+        &mut self,
+        txn: &Txn,
+        command: &Command,
+        done: &CommandResult,
+    ) -> Result<(), Refusal> {
+        self.state.records.check(txn)?;
+        let conversation = match done {
+            CommandResult::Opened(opened) => Some(opened.conversation),
+            CommandResult::Owned(owned) => Some(owned.conversation),
+            _ => command.conversation(),
+        };
+        let (conversation, time) = (conversation.map(|id| id.to_string()), self.time());
+        self.state.records.write(txn, time, conversation.as_deref());
+        Ok(())
     }
 
     /// Handles a caught panic: quarantines the affected conversation (freezes it until a supervisor

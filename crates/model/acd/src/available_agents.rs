@@ -242,6 +242,7 @@ mod tests {
             at: CellTime(acd.now_ms),
             wall_ms: 0,
             command: Command::MatchMore,
+            txn: None,
         };
         let applied = acd.cell.apply(LogIndex(acd.index + 1), &entry);
         assert_eq!(applied.reply, Ok(CommandResult::Nothing));

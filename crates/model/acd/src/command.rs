@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use records::Txn;
 use serde::Serialize;
 use types::buckets::OwnedBuckets;
 use types::ids::{
@@ -34,6 +35,9 @@ pub struct Entry {
     pub wall_ms: u64,
     /// The command to apply.
     pub command: Command,
+    /// A record transaction that is applied only if the command takes effect. If the transaction
+    /// cannot be applied, the command is refused. A repeated request writes nothing.
+    pub txn: Option<Arc<Txn>>,
 }
 
 /// A command for the ACD state machine.
@@ -155,6 +159,8 @@ pub enum Command {
     /// Hands agents to another cell if they are signed out and have no work. Proposed by the leader
     /// at the control group's request.
     GiveAgents(GiveAgents),
+    /// Changes the cell's records. Sent by a service.
+    Txn(Arc<Txn>),
 }
 
 /// The first entry of a leader's term.
@@ -221,7 +227,8 @@ impl Command {
             | Self::RemoteAgentPresence(_)
             | Self::GiveRegion(_)
             | Self::TakeRegion(_)
-            | Self::GiveAgents(_) => None,
+            | Self::GiveAgents(_)
+            | Self::Txn(_) => None,
         }
     }
 

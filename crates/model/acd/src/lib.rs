@@ -54,6 +54,7 @@ mod decide;
 mod defects;
 mod event_batch;
 mod evolve;
+mod feed;
 mod fingerprint;
 mod intern;
 mod matching;

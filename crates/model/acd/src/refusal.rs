@@ -381,6 +381,9 @@ pub enum Refusal {
         /// The maximum total size of the messages and notes for this kind of request, in bytes.
         limit_bytes: u64,
     },
+    /// The record transaction that the command carries cannot be applied.
+    #[error(transparent)]
+    Txn(#[from] records::TxnError),
 }
 
 fn did_you_mean(suggestion: Option<&str>) -> String {

@@ -31,6 +31,8 @@ pub enum CommandResult {
     Ticked(Ticked),
     /// The reply to another cell's remote agent request.
     Reservation(ReservationReply),
+    /// The result of a record transaction, which may have been refused.
+    Txn(Box<records::TxnResult>),
 }
 
 /// The result of opening a conversation.

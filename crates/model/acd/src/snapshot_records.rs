@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use records::{Part, Parts, Records};
+
 use super::Cell;
 use super::agent::Agent;
 use super::conversation::Conversation;
@@ -41,6 +43,8 @@ pub enum SnapshotRecord {
     Customer(Arc<CustomerRecord>),
     /// A conversation. Ordered by shard and ID.
     Conversation(Arc<Conversation>),
+    /// A part of the record store.
+    Store(Part),
 }
 
 /// The reason that snapshot records do not form a valid state.
@@ -60,6 +64,9 @@ pub enum LoadError {
         /// The cell that the conversation belongs to.
         found: CellId,
     },
+    /// A part of the record store is invalid.
+    #[error("{0}")]
+    Store(&'static str),
     /// The active routing configuration is missing.
     #[error("the snapshot is missing the active routing configuration (version {version})")]
     RoutingConfigMissing {
@@ -80,6 +87,7 @@ pub struct CellSnapshot {
     cross_cell: Arc<CrossCellState>,
     customers: ShardedMap<CustomerRecordKey, CustomerRecord>,
     conversations: ShardedMap<LogIndex, Conversation>,
+    store: Records,
 }
 
 impl CellSnapshot {
@@ -90,6 +98,17 @@ impl CellSnapshot {
 
     /// Returns all records in snapshot order. Each is cheap to produce.
     pub fn records(&self) -> impl Iterator<Item = SnapshotRecord> {
+        let store = self.store_parts().map(SnapshotRecord::Store);
+        self.acd_records().chain(store)
+    }
+
+    /// Returns the parts of the record store, which end the snapshot.
+    pub fn store_parts(&self) -> Parts {
+        self.store.parts()
+    }
+
+    /// Returns the records that precede those of the record store.
+    pub fn acd_records(&self) -> impl Iterator<Item = SnapshotRecord> {
         let meta = std::iter::once(SnapshotRecord::Meta(Box::new(self.meta.clone())));
         let routing_configs = self.routing_configs.iter().map(|(version, config)| {
             SnapshotRecord::RoutingConfig(VersionedRoutingConfig {
@@ -150,6 +169,7 @@ impl State {
             cross_cell: self.cross_cell.clone(),
             customers: self.customers.clone(),
             conversations: self.conversations.clone(),
+            store: self.records.clone(),
         }
     }
 
@@ -180,6 +200,7 @@ impl State {
     fn load(&mut self, record: SnapshotRecord) -> Result<(), LoadError> {
         match record {
             SnapshotRecord::Meta(_) => return Err(LoadError::SecondMeta),
+            SnapshotRecord::Store(part) => self.records.restore(part).map_err(LoadError::Store)?,
             SnapshotRecord::RoutingConfig(versioned) => drop(
                 self.routing_configs
                     .insert(versioned.version, versioned.config),

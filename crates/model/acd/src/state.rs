@@ -7,6 +7,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use records::Records;
+
 use super::agent::Agent;
 use super::conversation::Conversation;
 use super::cross_cell::CrossCellState;
@@ -88,6 +90,7 @@ pub struct State {
     pub(crate) cross_cell: Arc<CrossCellState>,
     pub(crate) customers: ShardedMap<CustomerRecordKey, CustomerRecord>,
     pub(crate) conversations: ShardedMap<LogIndex, Conversation>,
+    pub(crate) records: Records,
     pub(crate) indexes: CellIndexes,
 }
 
@@ -102,6 +105,7 @@ impl PartialEq for State {
             && self.cross_cell == other.cross_cell
             && self.customers == other.customers
             && self.conversations == other.conversations
+            && self.records == other.records
     }
 }
 
@@ -117,8 +121,14 @@ impl State {
             cross_cell: Arc::default(),
             customers: ShardedMap::new(SHARDS),
             conversations: ShardedMap::new(SHARDS),
+            records: Records::default(),
             indexes: CellIndexes::default(),
         }
+    }
+
+    /// Returns the cell's record store and event feed.
+    pub fn records(&self) -> &Records {
+        &self.records
     }
 
     /// Returns the cell metadata.

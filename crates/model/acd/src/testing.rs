@@ -218,12 +218,18 @@ impl TestAcd {
 
     /// Applies one entry at the current time and checks every invariant.
     pub fn apply(&mut self, command: Command) -> Applied {
+        self.apply_with(command, None)
+    }
+
+    /// Like `apply`, but the command may carry a record transaction.
+    pub fn apply_with(&mut self, command: Command, txn: Option<records::Txn>) -> Applied {
         let before = self.cell.state().clone();
         self.index += 1;
         let entry = Entry {
             at: CellTime(self.now_ms),
             wall_ms: 1_700_000_000_000 + self.now_ms,
             command,
+            txn: txn.map(Arc::new),
         };
         let applied = self.cell.apply(LogIndex(self.index), &entry);
         check_invariants(self.cell.state())

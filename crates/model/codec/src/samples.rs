@@ -582,6 +582,7 @@ pub(crate) fn entries() -> impl Strategy<Value = Entry> {
         at: CellTime(at),
         wall_ms,
         command,
+        txn: None,
     })
 }
 

@@ -14,7 +14,8 @@ pub(crate) mod conversation_from_wire;
 pub(crate) mod conversation_to_wire;
 
 use acd::{Cell, CellSnapshot, SnapshotRecord};
-use topology::{ControlState, ControlStateMachine};
+use records::Parts;
+use topology::ControlStateMachine;
 
 use crate::error::CodecError;
 use chunks::ChunkWriter;
@@ -36,6 +37,7 @@ pub const CONTROL_FORMAT: u32 = 1;
 pub struct CellChunks {
     frozen: Option<CellSnapshot>,
     records: std::vec::IntoIter<SnapshotRecord>,
+    store: Parts,
     writer: ChunkWriter,
 }
 
@@ -43,6 +45,7 @@ impl CellChunks {
     /// Creates an iterator over a point-in-time view of a cell's state.
     pub fn new(frozen: CellSnapshot) -> Self {
         Self {
+            store: frozen.store_parts(),
             frozen: Some(frozen),
             records: Vec::new().into_iter(),
             writer: ChunkWriter::default(),
@@ -57,11 +60,15 @@ impl Iterator for CellChunks {
         if let Some(frozen) = self.frozen.take() {
             // This copies only pointers: a million conversations take 24 MiB until encoding
             // finishes.
-            self.records = frozen.records().collect::<Vec<_>>().into_iter();
+            self.records = frozen.acd_records().collect::<Vec<_>>().into_iter();
         }
         let Self {
-            records, writer, ..
+            records,
+            store,
+            writer,
+            ..
         } = self;
+        let mut records = records.chain(store.map(SnapshotRecord::Store));
         writer.next_chunk(
             || records.next().map(|part| cell_to_wire::record(&part)),
             cell_to_wire::tail,
@@ -119,14 +126,16 @@ pub fn decode_cell<C: AsRef<[u8]>>(chunks: &[C]) -> Result<Cell, CodecError> {
 /// An iterator over the chunks of a control snapshot.
 pub struct ControlChunks {
     records: std::vec::IntoIter<control_to_wire::Record>,
+    store: Parts,
     writer: ChunkWriter,
 }
 
 impl ControlChunks {
-    /// Creates an iterator over the chunks of a control state.
-    pub fn new(state: &ControlState) -> Self {
+    /// Creates an iterator over the chunks of the control state and its records.
+    pub fn new(control: &ControlStateMachine) -> Self {
         Self {
-            records: control_to_wire::records(state).into_iter(),
+            records: control_to_wire::records(control.state()).into_iter(),
+            store: control.records().parts(),
             writer: ChunkWriter::default(),
         }
     }
@@ -136,7 +145,12 @@ impl Iterator for ControlChunks {
     type Item = Vec<u8>;
 
     fn next(&mut self) -> Option<Vec<u8>> {
-        let Self { records, writer } = self;
+        let Self {
+            records,
+            store,
+            writer,
+        } = self;
+        let mut records = records.chain(store.map(|part| control_to_wire::store_part(&part)));
         writer.next_chunk(|| records.next(), control_to_wire::tail)
     }
 }
@@ -146,5 +160,5 @@ impl Iterator for ControlChunks {
 /// # Errors
 /// Fails if the snapshot is incomplete or corrupt, or uses a newer format.
 pub fn decode_control<C: AsRef<[u8]>>(chunks: &[C]) -> Result<ControlStateMachine, CodecError> {
-    control_from_wire::control_state(chunks).map(ControlStateMachine::from_state)
+    control_from_wire::machine(chunks)
 }

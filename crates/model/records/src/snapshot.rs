@@ -62,6 +62,7 @@ impl Iterator for Parts {
         };
         let from_record = |after| record(after).or_else(|| event(0)).or_else(|| receipt(0));
         let next = match &self.previous {
+            None if records.revision == 0 => return None,
             None => Part::Counters(Counters {
                 revision: records.revision,
                 last_sequence: records.feed.last,
@@ -77,7 +78,8 @@ impl Iterator for Parts {
 }
 
 impl Records {
-    /// Takes a snapshot in constant time, and returns its parts.
+    /// Takes a snapshot in constant time, and returns its parts. A store that was never written to
+    /// has none.
     pub fn parts(&self) -> Parts {
         Parts {
             records: self.clone(),
@@ -94,6 +96,7 @@ impl Records {
         match part {
             Part::Counters(counters)
                 if self.revision == 0
+                    && counters.revision > 0
                     && counters.revision.max(counters.last_sequence) < 1 << 63 =>
             {
                 (self.revision, self.changes_after) = (counters.revision, counters.revision);

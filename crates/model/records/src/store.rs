@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use mutants::mutant;
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use crate::feed::{Event, Feed, MESSAGE_EVENTS_KIND};
@@ -140,6 +141,7 @@ impl Records {
                 .get(key)
                 .is_some_and(|record| record.revision == *revision),
             Precondition::Absent(key) => self.get(key).is_none(),
+            Precondition::IndexKeyUnused(..) if mutant!(UniqueKeyUnchecked) => true,
             Precondition::IndexKeyUnused(key, index_key) => self
                 .find(key.kind(), index_key)
                 .all(|record| record.key == *key),

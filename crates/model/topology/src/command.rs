@@ -35,6 +35,11 @@ pub struct ControlEntry {
 /// A command for the control state machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ControlCommand {
+    /// Changes the control group's records, and leaves the topology state untouched.
+    Txn(Arc<records::Txn>),
+    /// Runs another command, and applies the transaction only if that command takes effect. If the
+    /// transaction cannot be applied, the command is refused. A repeated request writes nothing.
+    WithTxn(Box<ControlCommand>, Arc<records::Txn>),
     /// Bootstraps the cluster. This is the group's first entry, proposed by the node on which
     /// `init` ran.
     Bootstrap(BootstrapCluster),

@@ -40,6 +40,10 @@ pub(super) fn decide(topology: &ControlState, command: &ControlCommand) -> Contr
         .as_ref()
         .ok_or(ControlRefusal::NotBootstrapped)?;
     match command {
+        // The state machine applies transactions itself.
+        ControlCommand::Txn(_) | ControlCommand::WithTxn(..) => {
+            Ok((ControlOutcome::Nothing, Vec::new()))
+        }
         ControlCommand::Bootstrap(bootstrap) => decide_bootstrap(topology, bootstrap),
         ControlCommand::Join(join) => decide_join(topology, cluster, join),
         ControlCommand::NodeAddress(moved) => decide_address(topology, cluster, moved),

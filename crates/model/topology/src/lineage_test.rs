@@ -168,6 +168,7 @@ impl World {
             at: CellTime(0),
             wall_ms: 0,
             command,
+            txn: None,
         };
         cell.apply(index, &entry).reply
     }

@@ -33,6 +33,8 @@ pub struct ControlApplied {
 /// The outcome of a successful control command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ControlOutcome {
+    /// The result of a record transaction, which may have been refused.
+    Txn(records::TxnResult),
     /// The command succeeded and has no result value.
     Nothing,
     /// The node joined, either now or through an earlier attempt of the same request.
@@ -433,6 +435,9 @@ pub enum ControlRefusal {
         /// The reused request ID.
         request_id: RequestId,
     },
+    /// The record transaction that the command carries cannot be applied.
+    #[error(transparent)]
+    Txn(#[from] records::TxnError),
     /// The idempotency table is full.
     #[error("too many requests within ten minutes")]
     TooManyRequests {

@@ -7,16 +7,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use records::{Records, Time, Txn};
+
 use super::abandon::AbandonedCell;
 use super::buckets::BucketMap;
+use super::command::ControlCommand;
 use super::command::{
     AnnounceNode, ClusterId, ControlEntry, DrainTarget, FIRST_CELL, FIRST_NODE, ForceNewCluster,
     NodeAddresses, NodeCredential, SiteDescriptor, TimingProfile,
 };
+use super::decide::ControlDecision;
 use super::home::AgentPlacement;
 use super::idempotency::ControlRequestTable;
 use super::layout::LayoutHistory;
 use super::lineage::RegionLineage;
+use super::reply::ControlOutcome;
 use super::reply::{ControlApplied, ControlEvent, ControlRefusal, RequestScope};
 use super::rtt::SiteRtts;
 use super::sites::{SiteFailover, SiteState};
@@ -297,6 +302,8 @@ impl Default for ControlState {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ControlStateMachine {
     state: ControlState,
+    /// Separate from `state`, which is cloned whenever it is published.
+    records: Records,
 }
 
 impl ControlStateMachine {
@@ -307,7 +314,21 @@ impl ControlStateMachine {
 
     /// Restores a state machine from a snapshot's state.
     pub fn from_state(state: ControlState) -> Self {
-        Self { state }
+        Self {
+            state,
+            records: Records::default(),
+        }
+    }
+
+    /// Replaces the record store with that of a snapshot.
+    #[must_use]
+    pub fn with_records(self, records: Records) -> Self {
+        Self { records, ..self }
+    }
+
+    /// Returns the control group's record store and event feed.
+    pub fn records(&self) -> &Records {
+        &self.records
     }
 
     /// Returns the current state. A clone of it serves as a snapshot and shares the routing
@@ -334,13 +355,31 @@ impl ControlStateMachine {
     /// Applies one committed entry. A panic during the decision is returned as a refusal, and then
     /// only the time and the applied index advance.
     pub fn apply(&mut self, index: LogIndex, entry: &ControlEntry) -> ControlApplied {
+        let time = Time {
+            at_ms: self.state.now.max(entry.at).0,
+            wall_ms: entry.wall_ms,
+        };
+        let (command, txn) = match &entry.command {
+            ControlCommand::Txn(txn) => {
+                return ControlApplied {
+                    reply: Ok(ControlOutcome::Txn(self.records.apply(txn, time))),
+                    events: Vec::new(),
+                };
+            }
+            ControlCommand::WithTxn(command, txn) => (&**command, Some(&**txn)),
+            command => (command, None),
+        };
         self.state.applied = index;
         self.state.now = self.state.now.max(entry.at);
         self.state.wall_ms = entry.wall_ms;
         let decided = catch_unwind(AssertUnwindSafe(|| {
-            super::decide::decide(&self.state, &entry.command)
+            super::decide::decide(&self.state, command)
         }));
-        match decided.unwrap_or(Err(ControlRefusal::MachineDefect { index })) {
+        let mut decided = decided.unwrap_or(Err(ControlRefusal::MachineDefect { index }));
+        if let Some(txn) = txn {
+            decided = self.write_attached(txn, time, decided);
+        }
+        match decided {
             Ok((outcome, events)) => {
                 for event in &events {
                     self.evolve(event);
@@ -355,6 +394,26 @@ impl ControlStateMachine {
                 events: Vec::new(),
             },
         }
+    }
+
+    /// Writes the transaction of a command that is about to take effect, or refuses the command.
+    fn write_attached(
+        &mut self,
+        txn: &Txn,
+        time: Time,
+        decided: ControlDecision,
+    ) -> ControlDecision {
+        let is_repeat = match &decided {
+            Ok((_, events)) => events.is_empty(),
+            Err(refusal) => matches!(refusal, ControlRefusal::RequestIdReused { .. }),
+        };
+        if !is_repeat && self.records.receipt(&txn.request_id).is_none() {
+            self.records.check(txn)?;
+            if decided.is_ok() {
+                self.records.write(txn, time, None);
+            }
+        }
+        decided
     }
 
     fn evolve(&mut self, event: &ControlEvent) {

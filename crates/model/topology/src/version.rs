@@ -28,6 +28,8 @@ impl ControlCommand {
         match self {
             // A node reports its upgrade with this command.
             Self::NodeAddress(_) => NO_VERSION,
+            Self::Txn(_) => FIRST_VERSION,
+            Self::WithTxn(command, _) => command.min_version().max(FIRST_VERSION),
             Self::Bootstrap(_)
             | Self::Join(_)
             | Self::RemoveNode(_)
@@ -56,6 +58,7 @@ impl ControlCommand {
     fn decommissions(&self, node: NodeId) -> bool {
         match self {
             Self::RetireNode(command) => command.node == node,
+            Self::WithTxn(command, _) => command.decommissions(node),
             Self::ReplaceSite(command) => command.nodes.contains(&node),
             _ => false,
         }

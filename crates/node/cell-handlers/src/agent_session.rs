@@ -490,6 +490,7 @@ pub(super) fn work_done(request: &Request, done: CommandResult) -> ActionDone {
         | CommandResult::Opened(_)
         | CommandResult::LoggedIn(_)
         | CommandResult::Ticked(_)
+        | CommandResult::Txn(_)
         | CommandResult::Reservation(_) => answer,
     }
 }

@@ -126,10 +126,11 @@ impl LeaderHandler {
         if let Some((agent, session)) = self.unverified_session(&command) {
             self.verify_session(agent, session).await?;
         }
-        self.handle
-            .execute(command)
-            .await
-            .map_err(ActionFailure::Local)
+        let done = match self.attachment.take() {
+            None => self.handle.execute(command).await,
+            Some(txn) => self.handle.execute_with_txn(command, txn).await,
+        };
+        done.map_err(ActionFailure::Local)
     }
 
     async fn check_with_home_cell(

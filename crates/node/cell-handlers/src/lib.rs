@@ -25,6 +25,7 @@ mod page_token;
 mod peer_cells;
 mod queue_position;
 mod reclassify;
+mod record_calls;
 mod remote_staffing;
 mod routing_hook;
 mod session_view;
@@ -44,6 +45,7 @@ use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest, forward_stream
 use requests::errors::{internal, outcome_unknown, stream_protocol};
 use requests::limits;
 use requests::methods::Handlers;
+use requests::record_calls::Attachment;
 use tokio::time::timeout;
 use tracing::Instrument;
 use types::ids::{CellId, NodeId};
@@ -71,6 +73,7 @@ pub static HANDLERS: LazyLock<Handlers<LeaderHandler>> = LazyLock::new(|| {
         cross_cell::declare,
         lists::declare,
         transcript::declare,
+        record_calls::declare,
     ])
 });
 
@@ -90,6 +93,8 @@ pub struct LeaderHandler {
     hook: Option<Arc<dyn IntakeHook>>,
     /// The clock used to evaluate opening hours.
     calendar: Arc<dyn WallClock>,
+    /// The transaction of the call that is being handled.
+    attachment: Attachment,
 }
 
 impl LeaderHandler {
@@ -105,6 +110,7 @@ impl LeaderHandler {
             hours: Arc::default(),
             classifier: Arc::default(),
             hook: None,
+            attachment: Attachment::default(),
         }
     }
 
@@ -187,9 +193,18 @@ impl LeaderClient for LeaderHandler {
             requested => Duration::from_millis(requested).min(limits::UNARY_DEADLINE),
         };
         let answering = async {
+            let with_attachment;
+            let mut leader = self;
+            if !call.attached_txn.is_empty() {
+                with_attachment = Self {
+                    attachment: Attachment::of(&call)?,
+                    ..self.clone()
+                };
+                leader = &with_attachment;
+            }
             match TraceContext::parse_sampled(&call.traceparent) {
-                None => HANDLERS.call(self, &call).await,
-                Some(trace) => self.dispatch_traced(&call, trace).await,
+                None => HANDLERS.call(leader, &call).await,
+                Some(trace) => leader.dispatch_traced(&call, trace).await,
             }
         };
         // An action that times out here may still commit.

@@ -16,6 +16,7 @@ use proto_internal::raft::v1::{
 };
 use requests::errors::{self, RefusalExt as _, refusal};
 use requests::methods::{Handlers, Target};
+use requests::record_calls::Attachment;
 use requests::{limits, validate};
 use tokio::time::Instant;
 use topology::ControlCommand;
@@ -33,6 +34,7 @@ const ADOPTION_MARGIN: Duration = Duration::from_millis(500);
 const DEFAULT_AUTHOR: &str = "operator";
 
 /// Handles control group requests on this node.
+#[derive(Clone)]
 pub struct ControlHandler {
     /// Submits commands to the control group.
     pub proposer: Proposer,
@@ -54,8 +56,13 @@ pub fn validate_routing_config(text: &str) -> Result<(), Vec<String>> {
 }
 
 /// The unary methods that run on the control group's leader.
-pub static HANDLERS: LazyLock<Handlers<ControlHandler>> =
-    LazyLock::new(|| Handlers::new(&[declare_configuration, declare_membership]));
+pub static HANDLERS: LazyLock<Handlers<ControlHandler>> = LazyLock::new(|| {
+    Handlers::new(&[
+        declare_configuration,
+        declare_membership,
+        super::record_calls::declare,
+    ])
+});
 
 /// Declares the methods for the routing configuration and the voter layout.
 fn declare_configuration(handlers: &mut Handlers<ControlHandler>) {
@@ -154,7 +161,11 @@ fn deadline(call: &ForwardCall) -> Instant {
 #[async_trait::async_trait]
 impl LeaderClient for ControlHandler {
     async fn call(&self, call: ForwardCall) -> CallResult {
-        HANDLERS.call(self, &call).await
+        let handler = Self {
+            proposer: self.proposer.with_attachment(Attachment::of(&call)?),
+            ..self.clone()
+        };
+        HANDLERS.call(&handler, &call).await
     }
 
     async fn open(&self, _first: ForwardStreamRequest) -> Result<OpenedStream, Refusal> {

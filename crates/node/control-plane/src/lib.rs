@@ -19,6 +19,7 @@ pub mod observations;
 mod pauses;
 mod propose;
 pub mod reconcile;
+mod record_calls;
 mod remove;
 mod replace;
 pub mod sites;

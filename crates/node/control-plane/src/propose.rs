@@ -9,6 +9,7 @@ use std::sync::Arc;
 use control_state::ControlStateWatch;
 use platform::Env;
 use ports::{Group, ProposeError};
+use requests::record_calls::Attachment;
 use topology::reply::{ControlOutcome, ControlReply};
 use topology::version::UpgradeRequired;
 use topology::{ControlCommand, ControlEntry, ControlRefusal};
@@ -22,6 +23,8 @@ pub struct Proposer {
     group: Arc<dyn Group<ControlReply>>,
     state: ControlStateWatch,
     env: Env,
+    /// The transaction of the call that is being handled.
+    attachment: Attachment,
 }
 
 /// The reason a control command failed: it was refused, a node is too old for it, or Raft could not
@@ -42,7 +45,20 @@ pub enum ControlError {
 impl Proposer {
     /// Creates a proposer for `group`, whose applied state is published through `state`.
     pub fn new(group: Arc<dyn Group<ControlReply>>, state: ControlStateWatch, env: Env) -> Self {
-        Self { group, state, env }
+        Self {
+            group,
+            state,
+            env,
+            attachment: Attachment::default(),
+        }
+    }
+
+    /// Returns a proposer whose first command carries the attached transaction.
+    pub(crate) fn with_attachment(&self, attachment: Attachment) -> Self {
+        Self {
+            attachment,
+            ..self.clone()
+        }
     }
 
     pub(crate) fn group(&self) -> &Arc<dyn Group<ControlReply>> {
@@ -73,6 +89,10 @@ impl Proposer {
             }
             .into());
         }
+        let command = match self.attachment.take() {
+            None => command,
+            Some(txn) => ControlCommand::WithTxn(Box::new(command), txn),
+        };
         self.state.latest().check_version(&command)?;
         let entry = ControlEntry {
             at: self.state.stamp(leadership.term),

@@ -10,6 +10,7 @@ mod machine;
 
 use std::sync::Arc;
 
+use records::Records;
 use tokio::sync::watch;
 use tokio::sync::watch::error::RecvError;
 use topology::ControlState;
@@ -28,6 +29,8 @@ pub use machine::{ControlMachine, control_machine};
 #[derive(Clone)]
 pub struct ControlStateWatch {
     states: watch::Receiver<Arc<ControlState>>,
+    records: watch::Receiver<Records>,
+    record_revisions: watch::Receiver<u64>,
     clock: Arc<ControlClock>,
 }
 
@@ -35,6 +38,19 @@ impl ControlStateWatch {
     /// Returns the timestamp for an entry that this node proposes as the leader of `term`.
     pub fn stamp(&self, term: u64) -> CellTime {
         self.clock.stamp(term, self.latest().now)
+    }
+
+    /// Returns a snapshot of the control group's record store in constant time.
+    pub fn records(&self) -> Records {
+        self.records.borrow().clone()
+    }
+
+    /// Subscribes to changes of the record store's revision. They do not count as changes of the
+    /// state.
+    pub fn record_revisions(&self) -> watch::Receiver<u64> {
+        let mut revisions = self.record_revisions.clone();
+        revisions.mark_unchanged();
+        revisions
     }
 
     /// Returns the latest state.
@@ -99,6 +115,8 @@ impl From<watch::Receiver<Arc<ControlState>>> for ControlStateWatch {
     fn from(states: watch::Receiver<Arc<ControlState>>) -> Self {
         Self {
             states,
+            records: watch::channel(Records::default()).1,
+            record_revisions: watch::channel(0).1,
             clock: Arc::default(),
         }
     }

@@ -9,9 +9,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ports::{LogPosition, RestoreError, SnapshotView, StateMachine};
+use records::Records;
 use tokio::sync::watch;
 use topology::reply::ControlReply;
-use topology::{ControlState, ControlStateMachine};
+use topology::{ControlCommand, ControlState, ControlStateMachine};
 use types::ids::LogIndex;
 
 use super::clock::ControlClock;
@@ -23,6 +24,10 @@ pub struct ControlMachine {
     clock: Arc<ControlClock>,
     state: watch::Sender<Arc<ControlState>>,
     routing_config: watch::Sender<Option<types::routing_config::VersionedRoutingConfig>>,
+    records: watch::Sender<Records>,
+    record_revision: watch::Sender<u64>,
+    /// Whether every entry of the current batch was a record transaction. `None` if it has none yet.
+    has_only_txns: Option<bool>,
 }
 
 /// Creates an empty control state machine, with watches on its state and on the active routing
@@ -31,8 +36,12 @@ pub fn control_machine() -> (ControlMachine, ControlStateWatch, RoutingConfigWat
     let (state, states) = watch::channel(Arc::default());
     let (routing_config, config_watch) = watch::channel(None);
     let clock = Arc::<ControlClock>::default();
+    let (records, record_watch) = watch::channel(Records::default());
+    let (record_revision, record_revisions) = watch::channel(0);
     let states = ControlStateWatch {
         states,
+        records: record_watch,
+        record_revisions,
         clock: Arc::clone(&clock),
     };
     (
@@ -41,6 +50,9 @@ pub fn control_machine() -> (ControlMachine, ControlStateWatch, RoutingConfigWat
             clock,
             state,
             routing_config,
+            records,
+            record_revision,
+            has_only_txns: None,
         },
         states,
         config_watch,
@@ -48,7 +60,15 @@ pub fn control_machine() -> (ControlMachine, ControlStateWatch, RoutingConfigWat
 }
 
 impl ControlMachine {
+    fn publish_records(&self) {
+        let revision = self.control.records().revision();
+        self.records.send_replace(self.control.records().clone());
+        self.record_revision
+            .send_if_modified(|known| std::mem::replace(known, revision) != revision);
+    }
+
     fn publish(&self) {
+        self.publish_records();
         self.state
             .send_replace(Arc::new(self.control.state().clone()));
         let newest = self.control.routing_config();
@@ -70,6 +90,8 @@ impl StateMachine for ControlMachine {
         match codec::control::decode_entry(payload) {
             Ok(entry) => {
                 self.clock.observe_entry(at.term, entry.at);
+                let is_txn = matches!(entry.command, ControlCommand::Txn(_));
+                self.has_only_txns = Some(is_txn && self.has_only_txns.unwrap_or(true));
                 self.control.apply(LogIndex(at.index), &entry).reply
             }
             // The entry is corrupt or was written by a newer release, so this replica must halt
@@ -82,13 +104,14 @@ impl StateMachine for ControlMachine {
     }
 
     fn flush(&mut self) {
-        self.publish();
+        match self.has_only_txns.take() {
+            Some(true) => self.publish_records(),
+            Some(false) | None => self.publish(),
+        }
     }
 
     fn freeze(&mut self) -> Box<dyn SnapshotView> {
-        Box::new(Chunks(codec::snapshot::ControlChunks::new(
-            self.control.state(),
-        )))
+        Box::new(Chunks(codec::snapshot::ControlChunks::new(&self.control)))
     }
 
     fn reset(&mut self) {
@@ -121,6 +144,37 @@ mod tests {
     use types::version::NEWEST_VERSION;
 
     use super::*;
+
+    #[test]
+    fn record_write_survives_a_snapshot_and_does_not_republish_the_topology() {
+        let (mut machine, states, _configs) = control_machine();
+        let key = records::Key::new("user", "ann");
+        let txn = records::Txn {
+            puts: vec![records::Record::new(key.clone(), vec![1])],
+            quota_bytes: 1_024,
+            ..Default::default()
+        };
+        let entry = codec::control::encode_entry(&topology::ControlEntry {
+            at: types::ids::CellTime(1),
+            wall_ms: 1,
+            command: ControlCommand::Txn(Arc::new(txn)),
+        });
+        let before = states.latest();
+        assert!(
+            machine
+                .apply(LogPosition { index: 1, term: 1 }, &entry)
+                .is_ok()
+        );
+        machine.flush();
+        assert!(states.records().get(&key).is_some());
+        assert!(Arc::ptr_eq(&before, &states.latest()));
+
+        let mut view = machine.freeze();
+        let chunks = std::iter::from_fn(|| view.next_chunk().map(Bytes::from));
+        let (mut other, restored, _configs) = control_machine();
+        other.restore(chunks.collect()).unwrap();
+        assert_eq!(restored.records(), states.records());
+    }
 
     #[test]
     fn replica_halts_with_upgrade_advice_on_command_from_newer_release() {

@@ -17,6 +17,7 @@ pub mod limits;
 pub mod methods;
 pub mod metrics;
 pub mod normalize;
+pub mod record_calls;
 #[cfg(test)]
 mod reference_test;
 pub mod validate;

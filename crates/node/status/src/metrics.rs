@@ -10,8 +10,6 @@ mod process;
 mod reference;
 
 #[cfg(test)]
-mod deploy_test;
-#[cfg(test)]
 mod metrics_test;
 
 use std::path::PathBuf;
@@ -231,9 +229,13 @@ pub fn table() -> Vec<MetricDesc> {
     table
 }
 
-/// Creates a node's registry.
-pub fn registry(status: &NodeStatus, rpc: &RpcMetrics, telemetry: &Telemetry) -> Registry {
-    let registry = Registry::new();
+/// Adds the engine's instruments to a node's registry, and returns it.
+pub fn registry(
+    registry: Registry,
+    status: &NodeStatus,
+    rpc: &RpcMetrics,
+    telemetry: &Telemetry,
+) -> Registry {
     rpc.register(&registry);
     telemetry.register(&registry);
     register(&registry, &status.wal.metrics().fsync);
@@ -268,8 +270,8 @@ pub struct NodeLabels {
 }
 
 impl MetricsCollector {
-    /// Renders all metrics with their current values.
-    pub async fn render(&self, is_ready: bool) -> String {
+    /// Returns the current values of the registry and of the engine's metrics.
+    pub async fn collect(&self, is_ready: bool) -> MetricsPage {
         let status = &self.status;
         let mut page = MetricsPage::gather(&self.registry);
         // A registry omits labeled metrics until their first sample.
@@ -321,7 +323,7 @@ impl MetricsCollector {
         self.write_archive(&mut page);
         contact_center::write(&mut page, &self.cell_metrics());
         process::write(&mut page, &*status.env.usage);
-        page.into_text()
+        page
     }
 
     fn write_storage(&self, page: &mut MetricsPage) {

@@ -525,6 +525,6 @@ fn hash_of(cell: &Cell) -> [u8; 32] {
 }
 
 fn hash_of_control(control: &ControlStateMachine) -> [u8; 32] {
-    let chunks: Vec<Vec<u8>> = ControlChunks::new(control.state()).collect();
+    let chunks: Vec<Vec<u8>> = ControlChunks::new(control).collect();
     StateHash::hash_chunks(&chunks)
 }

@@ -23,6 +23,7 @@ fn entry(at: u64, command: Command) -> Entry {
         at: CellTime(at),
         wall_ms: at,
         command,
+        txn: None,
     }
 }
 

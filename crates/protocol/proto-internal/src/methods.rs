@@ -117,6 +117,13 @@ methods! { "Control";
     Announce(AnnounceRequest) -> AnnounceResponse;
 }
 
+methods! { "Records";
+    /// Reads the group's record store. Served by the leader of a cell or of the control group.
+    QueryRecords(store::QueryRecordsRequest) -> store::QueryRecordsResponse, read_only: true;
+    /// Commits a transaction to the group's record store.
+    CommitTxn(store::CommitTxnRequest) -> store::CommitTxnResponse;
+}
+
 methods! { "Node";
     /// Reads the receiver's own status.
     NodeStatus(NodeStatusRequest) -> NodeStatusResponse, read_only: true;

@@ -44,6 +44,8 @@ pub(crate) enum ActorMessage {
     /// Proposes a command and replies with its result.
     Execute {
         command: Box<Command>,
+        /// The record transaction that the command carries, if any.
+        txn: Option<Arc<records::Txn>>,
         /// The trace that the command belongs to, if it is traced.
         trace: Option<Box<TraceContext>>,
         answer: ReplySender<CommandResult>,

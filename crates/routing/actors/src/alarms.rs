@@ -185,6 +185,7 @@ mod tests {
                 at: CellTime(term * 1_000),
                 wall_ms: 1_700_000_000_000,
                 command: Command::LeaderStarted(started),
+                txn: None,
             };
             let payload = codec::cell::encode_entry(&entry);
             let reply = machine.apply(LogPosition { index: term, term }, &payload);

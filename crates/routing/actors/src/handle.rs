@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use platform::trace::TraceContext;
 use platform::{Env, Task, Tracer, mailbox};
 use ports::{Archive, Group};
+use records::Txn;
 use tokio::sync::{SemaphorePermit, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use types::ids::{AgentId, CellId, ConversationId, LogIndex, NodeId, Sequence, Session};
@@ -95,11 +96,16 @@ impl CellCore {
     /// checked that the active state machine version supports the command. That check stays valid
     /// because the version only increases.
     pub(crate) fn stamp(&self, command: Command) -> Bytes {
-        self.stamp_traced(command, None)
+        self.stamp_request(command, None, None)
     }
 
-    /// Like `stamp`, but also records the request's trace context, if there is one.
-    pub(crate) fn stamp_traced(&self, command: Command, trace: Option<&TraceContext>) -> Bytes {
+    /// Like `stamp`, but also records the request's transaction and trace context, if it has them.
+    pub(crate) fn stamp_request(
+        &self,
+        command: Command,
+        txn: Option<Arc<Txn>>,
+        trace: Option<&TraceContext>,
+    ) -> Bytes {
         debug_assert!(
             self.view
                 .with(|cell, _| cell.check_version(&command).is_ok()),
@@ -119,6 +125,7 @@ impl CellCore {
             at,
             wall_ms: self.env.clock.now_ms(),
             command,
+            txn,
         };
         Bytes::from(match trace {
             None => codec::cell::encode_entry(&entry),
@@ -151,6 +158,8 @@ pub struct CellHandle {
     pub(crate) core: Arc<CellCore>,
     /// The trace that actions submitted through this handle belong to, if any.
     trace: Option<Box<TraceContext>>,
+    /// The transaction that actions submitted through this handle carry, if any.
+    txn: Option<Arc<Txn>>,
 }
 
 /// Starts the leader tasks of a cell that has no control group. Its state machine version and its
@@ -193,7 +202,11 @@ pub fn start_cell(
         stop: deps.stop,
     };
     let task = core.env.raft.spawn("leader", leader::run(leader_deps));
-    let handle = CellHandle { core, trace: None };
+    let handle = CellHandle {
+        core,
+        trace: None,
+        txn: None,
+    };
     (handle, task)
 }
 
@@ -204,7 +217,24 @@ impl CellHandle {
         Self {
             core: self.core.clone(),
             trace: Some(Box::new(trace)),
+            txn: self.txn.clone(),
         }
+    }
+
+    /// Like [`Self::execute`], but commits `txn` in the same log entry if the command takes effect.
+    ///
+    /// # Errors
+    /// See [`CellActionError`]. The command is refused if the transaction cannot be applied.
+    pub async fn execute_with_txn(
+        &self,
+        command: Command,
+        txn: Arc<Txn>,
+    ) -> Result<CommandResult, CellActionError> {
+        let handle = Self {
+            txn: Some(txn),
+            ..self.clone()
+        };
+        handle.submit(command).await
     }
 
     /// Returns this node's tracer.
@@ -229,10 +259,7 @@ impl CellHandle {
 
     /// Returns true if this node is the cell's leader and has applied the first entry of its term.
     pub fn is_serving(&self) -> bool {
-        matches!(
-            self.core.view.shared.dispatcher.serving(),
-            ServingState::Active { .. }
-        )
+        self.core.view.is_serving()
     }
 
     fn serving_term(&self) -> Result<u64, CellActionError> {
@@ -335,7 +362,9 @@ impl CellHandle {
         }
         let Some(target) = target else {
             let _permit = self.acquire_direct_permit()?;
-            let payload = self.core.stamp_traced(command, self.trace.as_deref());
+            let payload = self
+                .core
+                .stamp_request(command, self.txn.clone(), self.trace.as_deref());
             return self.core.propose(term, payload).await;
         };
         let conversation = target.id;
@@ -388,6 +417,7 @@ impl CellHandle {
         let (answer, receiver) = oneshot::channel();
         let message = ActorMessage::Execute {
             command,
+            txn: self.txn.clone(),
             trace: self.trace.clone(),
             answer,
         };

@@ -28,7 +28,7 @@ use types::routing_config::VersionedRoutingConfig;
 
 use crate::alarms::Alarms;
 use crate::clock::CellClock;
-use crate::dispatcher::Dispatcher;
+use crate::dispatcher::{Dispatcher, ServingState};
 use crate::leader::ReplicaHashes;
 use crate::state_hashes::StateHashes;
 
@@ -48,6 +48,7 @@ impl AssigneeLookup for Cell {
 pub(crate) struct ReplicaShared {
     pub(crate) cell: RwLock<Cell>,
     pub(crate) applied: watch::Sender<u64>,
+    record_revision: watch::Sender<u64>,
     pub(crate) clock: Mutex<CellClock>,
     pub(crate) dispatcher: Arc<Dispatcher>,
     /// A description of this leader's last failure to get a majority of the voters to agree on
@@ -76,6 +77,13 @@ impl ReplicaShared {
         let skipped = self.skipped_commands.lock();
         let mut same = skipped.iter().filter(|(_, known)| known == command);
         same.next().map(|(index, _)| *index)
+    }
+
+    /// Wakes the watchers of the record store if it has changed.
+    fn publish_record_revision(&self) {
+        let revision = self.cell.read().state().records().revision();
+        self.record_revision
+            .send_if_modified(|known| std::mem::replace(known, revision) != revision);
     }
 
     /// Returns this node's monotonic time in milliseconds.
@@ -109,6 +117,24 @@ impl ReplicaView {
     pub fn with<T>(&self, read: impl FnOnce(&Cell, LogIndex) -> T) -> T {
         let cell = self.shared.cell.read();
         read(&cell, cell.applied())
+    }
+
+    /// Returns a snapshot of the cell's record store in constant time.
+    pub fn records(&self) -> records::Records {
+        self.with(|cell, _| cell.state().records().clone())
+    }
+
+    /// Subscribes to changes of the record store's revision.
+    pub fn record_revisions(&self) -> watch::Receiver<u64> {
+        self.shared.record_revision.subscribe()
+    }
+
+    /// Returns true if this node is the cell's leader and has applied the first entry of its term.
+    pub fn is_serving(&self) -> bool {
+        matches!(
+            self.shared.dispatcher.serving(),
+            ServingState::Active { .. }
+        )
     }
 
     /// Subscribes to changes of the applied index.
@@ -220,6 +246,7 @@ pub fn replica(cell: CellId) -> (CellReplica, ReplicaView) {
     let shared = Arc::new(ReplicaShared {
         cell: RwLock::new(Cell::new(cell)),
         applied: watch::Sender::new(0),
+        record_revision: watch::Sender::new(0),
         clock: Mutex::new(CellClock::default()),
         dispatcher: Arc::new(Dispatcher::new()),
         checkpoint_alarm: Mutex::new(None),
@@ -365,6 +392,7 @@ impl StateMachine for CellReplica {
             let cell = self.shared.cell.read();
             self.shared.dispatcher.publish(events, &*cell);
         }
+        self.shared.publish_record_revision();
         self.shared.applied.send_replace(self.last_applied);
     }
 
@@ -430,6 +458,7 @@ impl CellReplica {
         self.shared.state_hashes.lock().reset(cell.applied(), chain);
         *self.shared.cell.write() = cell;
         self.events.clear();
+        self.shared.publish_record_revision();
         self.shared.applied.send_replace(self.last_applied);
     }
 

@@ -69,6 +69,7 @@ impl RouterFixture {
             at: CellTime(self.at_ms),
             wall_ms: 1,
             command,
+            txn: None,
         };
         self.cell.apply(index, &entry).reply.unwrap()
     }

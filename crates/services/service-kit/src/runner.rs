@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
+use mutants::mutant;
 use parking_lot::Mutex;
 use ports::RecordReplica;
 use proto_api::v1::Refusal;
@@ -279,7 +280,7 @@ impl Runner {
         let mut writes = Transaction::default();
         for event in records.0.events_after(position).take(BATCH_MAX) {
             worker.handle(group, records, event, &mut writes)?;
-            cursor.sequence = event.sequence;
+            cursor.sequence = event.sequence + u64::from(mutant!(CursorSkipsEvent));
             if writes.bytes() > limits::TXN_BYTES_MAX / 4 {
                 break;
             }

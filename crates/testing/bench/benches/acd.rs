@@ -125,6 +125,7 @@ impl BenchCell {
                 at: CellTime(self.at),
                 wall_ms: self.at,
                 command,
+                txn: None,
             },
         )
     }

@@ -122,6 +122,7 @@ impl BenchCell {
             at: CellTime(CELL_AGE_MS + self.index),
             wall_ms: WALL_MS + self.index,
             command,
+            txn: None,
         };
         let applied = self.cell.apply(LogIndex(self.index), &entry);
         applied.reply.unwrap_or_else(|refusal| panic!("{refusal}"))

@@ -45,6 +45,7 @@ fn send(author: Actor, bytes: usize) -> Entry {
         at: CellTime(123_456_789),
         wall_ms: 1_700_000_000_000,
         command,
+        txn: None,
     }
 }
 
@@ -64,6 +65,7 @@ fn open(n: u64) -> Entry {
         at: CellTime(n),
         wall_ms: 1_700_000_000_000,
         command,
+        txn: None,
     }
 }
 
@@ -102,6 +104,7 @@ fn snapshots(criterion: &mut Criterion) {
         at: CellTime(1),
         wall_ms: 0,
         command: Command::ActivateRoutingConfig(adopted),
+        txn: None,
     };
     cell.apply(LogIndex(1), &adopt);
     for n in 0..CONVERSATIONS {
@@ -141,6 +144,7 @@ fn cell_with_conversation() -> Cell {
             at: CellTime(1),
             wall_ms: 0,
             command,
+            txn: None,
         };
         cell.apply(LogIndex(index), &entry);
     }

@@ -28,6 +28,8 @@ pub enum BenchCommand {
     Archive(BenchArchiveArgs),
     /// Measure the resource use of an idle three-site cluster (`dev --headless --no-demo`).
     Idle(BenchIdleArgs),
+    /// Measure the memory use and read latency of one record store, without servers.
+    Records(BenchRecordsArgs),
     /// Compare routing across four sites with a single pooled site.
     ///
     /// Reports wait times, abandonment and fairness, using simulated time.
@@ -48,6 +50,16 @@ pub struct BenchMessagesArgs {
     /// Keep node data in this directory instead of a temporary one.
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    pub output: OutputFormat,
+}
+
+#[derive(Debug, Args)]
+pub struct BenchRecordsArgs {
+    /// Number of records, each with a 500-byte value and one index key.
+    #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(100..=10_000_000))]
+    pub records: u32,
     /// Output format.
     #[arg(long, value_enum, default_value_t)]
     pub output: OutputFormat,

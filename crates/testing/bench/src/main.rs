@@ -23,6 +23,7 @@ mod failover;
 mod idle;
 mod load;
 mod messages;
+mod record_store;
 mod routing;
 mod setup;
 mod streams;
@@ -76,6 +77,9 @@ fn run(cli: Cli) -> anyhow::Result<()> {
         BenchCommand::Idle(args) => {
             let report = on_one_thread(async |_| idle::run(&server()?, &args).await)?;
             print(&report, args.output, |report| vec![report.summary()])
+        }
+        BenchCommand::Records(args) => {
+            print(&record_store::run(&args)?, args.output, record_store::lines)
         }
         BenchCommand::Routing(args) => print(&routing::run(&args)?, args.output, routing::lines),
     }

@@ -39,6 +39,7 @@ mod metrics;
 mod multi_cell;
 mod node_keys;
 mod paging;
+mod record_store;
 mod recover;
 mod replace_node;
 mod rollback;

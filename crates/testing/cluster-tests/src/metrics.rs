@@ -9,7 +9,7 @@ use hyper_util::rt::TokioIo;
 use platform::memory::{MemoryDisk, SyncFault};
 use platform::{Env, memory};
 use server::dev::{DevOptions, config};
-use status::metrics::table;
+use server::metrics_table as table;
 use tokio::time::timeout;
 
 use crate::archiving::{message, send_and_close};

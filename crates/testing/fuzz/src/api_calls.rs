@@ -195,6 +195,7 @@ fn assert_entry_round_trip(command: Command, request_bytes: usize) {
         at: CellTime(1),
         wall_ms: 1,
         command,
+        txn: None,
     };
     let bytes = codec::cell::encode_entry(&entry);
     assert!(

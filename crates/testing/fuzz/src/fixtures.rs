@@ -68,7 +68,7 @@ pub fn control_snapshots() -> Vec<Vec<u8>> {
         ControlStateMachine::new(),
         CONTROL.with(ControlStateMachine::clone),
     ] {
-        let whole: Vec<u8> = ControlChunks::new(control.state()).flatten().collect();
+        let whole: Vec<u8> = ControlChunks::new(&control).flatten().collect();
         seeds.extend([0, 3].map(|size| [&[size], &whole[..]].concat()));
     }
     seeds

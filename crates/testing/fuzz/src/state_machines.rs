@@ -82,7 +82,7 @@ pub fn control_snapshot(data: &[u8]) {
     let Some(Ok(control)) = chunks(data).map(|chunks| decode_control(&chunks)) else {
         return;
     };
-    let written: Vec<_> = ControlChunks::new(control.state()).collect();
+    let written: Vec<_> = ControlChunks::new(&control).collect();
     let again = decode_control(&written).expect("encoded output must decode");
     assert_eq!(again.state(), control.state());
 }

@@ -32,6 +32,7 @@ use tokio::time::Instant;
 use types::ids::ConversationId;
 
 use crate::invariants::no_panics;
+use crate::invariants::records_consistent::RecordFacts;
 use crate::trace::Trace;
 use conversation::{Completeness, HistoryReport};
 use groups::GroupChecker;
@@ -104,6 +105,7 @@ struct CheckerState {
     replicas: Mutex<ReplicaRegistry>,
     guarantees: Mutex<GuaranteeChecker>,
     history: Mutex<History>,
+    records: Mutex<RecordFacts>,
     violations: Mutex<Vec<ViolationReport>>,
     cluster_events: Mutex<VecDeque<String>>,
     trace: Trace,
@@ -129,6 +131,7 @@ impl Checker {
                 replicas: Mutex::default(),
                 guarantees: Mutex::default(),
                 history: Mutex::default(),
+                records: Mutex::default(),
                 violations: Mutex::default(),
                 cluster_events: Mutex::default(),
                 trace,
@@ -163,6 +166,11 @@ impl Checker {
     /// Calls `f` with the registry of node logs and disks.
     pub fn replicas<T>(&self, f: impl FnOnce(&mut ReplicaRegistry) -> T) -> T {
         f(&mut self.shared.replicas.lock())
+    }
+
+    /// Calls `f` with the observations of the record stores.
+    pub fn records<T>(&self, f: impl FnOnce(&mut RecordFacts) -> T) -> T {
+        f(&mut self.shared.records.lock())
     }
 
     /// Checks that the disk usage of every node is within bounds.

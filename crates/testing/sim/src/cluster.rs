@@ -570,6 +570,7 @@ impl Process {
                     let token = auth::recovery_token(key, id, TOKEN_EXPIRES_WALL_MS);
                     *self.state.admin_token.lock() = Some(token);
                     self.register(&inspector);
+                    crate::load::records::start(node.service_context(), &self.checker);
                     let random = env.random.fork();
                     let duplicates = duplicates::redeliver(&self.checker, &inspector, &random);
                     let stale_proposals = stale_proposals::propose(&self.checker, &inspector);

@@ -11,6 +11,7 @@ pub mod customers;
 mod operators;
 mod pending_call;
 pub mod readers;
+pub mod records;
 mod routing_config;
 mod single_attempt;
 mod supervisors;

@@ -174,6 +174,7 @@ impl Simulation {
         self.run_until(SENDS_TIMEOUT_MS, "every send completes", |run| {
             run.shared.all_sends_recorded()
         })?;
+        self.wait_for_workers()?;
         self.final_reads()?;
         self.sweep();
         self.check_spool_delivered();
@@ -421,6 +422,20 @@ impl Simulation {
     /// Returns the indexes of all nodes. Each must be ready once all faults are healed.
     fn node_indexes(&self) -> std::ops::Range<usize> {
         0..self.cluster.nodes().len()
+    }
+
+    /// Waits until the workers have seen every event that is in a cell's feed now.
+    fn wait_for_workers(&mut self) -> Result<(), Violated> {
+        let ends: Vec<(u32, u64)> = self.checker.groups(|groups| {
+            let cells = groups.cells();
+            cells
+                .map(|(group, cell)| (group, *cell.state().records().feed_range().end()))
+                .collect()
+        });
+        self.run_until(RELEASE_TIMEOUT_MS, "workers see every event", |run| {
+            run.checker
+                .records(|facts| ends.iter().all(|(group, end)| facts.seen(*group) >= *end))
+        })
     }
 
     /// Reads every conversation through every node.

@@ -54,12 +54,12 @@ pub const ALLOWED_IMPORTS: &[AllowedImports] = &[
     },
     AllowedImports {
         name: "acd",
-        imports: &["mutants", "suggest", "types"],
+        imports: &["mutants", "records", "suggest", "types"],
         reason: "a state machine must not depend on encoding, I/O or the other state machine",
     },
     AllowedImports {
         name: "topology",
-        imports: &["mutants", "suggest", "types", "unicode-text"],
+        imports: &["mutants", "records", "suggest", "types", "unicode-text"],
         reason: "a state machine must not depend on encoding, I/O or the other state machine",
     },
     AllowedImports {

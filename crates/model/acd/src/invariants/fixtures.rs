@@ -54,6 +54,7 @@ impl EntryFixture {
             at: self.after.now(),
             wall_ms: 0,
             command: self.command.clone(),
+            txn: None,
         };
         let applied = Applied {
             reply: self.reply.clone(),

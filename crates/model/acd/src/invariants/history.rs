@@ -229,6 +229,7 @@ fn label(command: &Command) -> &'static str {
         Command::GiveRegion(_) => "give region",
         Command::TakeRegion(_) => "take region",
         Command::GiveAgents(_) => "give agents",
+        Command::Txn(_) => "record transaction",
     }
 }
 
@@ -254,6 +255,7 @@ mod tests {
                 at: CellTime(acd.now_ms),
                 wall_ms: 0,
                 command: command.clone(),
+                txn: None,
             };
             let applied = acd.apply(command);
             checker.check(acd.state(), &entry, &applied).unwrap();
@@ -288,6 +290,7 @@ mod tests {
             at: CellTime(0),
             wall_ms: 0,
             command: Command::tick(),
+            txn: None,
         };
         for _ in 0..20 {
             recent.add(acd.state(), &entry, std::slice::from_ref(&event));

@@ -197,6 +197,7 @@ type AvailabilityByClass = BTreeMap<ClassKey, (AvailableAgents, BTreeSet<AgentId
 /// data is not copied.
 fn rebuilt(state: &State) -> State {
     let mut fresh = State {
+        records: state.records.clone(),
         meta: state.meta.clone(),
         routing_configs: state.routing_configs.clone(),
         queues: state.queues.clone(),

@@ -125,6 +125,7 @@ mod tests {
             at: state.now(),
             wall_ms: 0,
             command,
+            txn: None,
         };
         checker
             .check(&state, &entry(Command::tick()), &applied)
@@ -185,6 +186,7 @@ mod tests {
                 at: state.now(),
                 wall_ms: 0,
                 command: command.clone(),
+                txn: None,
             };
             checker.check(&state, &entry, &applied).is_ok()
         });

@@ -49,6 +49,7 @@ fn newer_entry_format_is_rejected() {
         at: CellTime(5),
         wall_ms: 6,
         command: Command::tick(),
+        txn: None,
     });
     // The encoding starts with field 1: its tag, then the format version.
     assert_eq!(bytes[..2], [8, 1]);
@@ -73,6 +74,7 @@ fn newer_machine_version_is_rejected_before_command_is_decoded() {
         at: CellTime(5),
         wall_ms: 6,
         command: Command::RaiseVersion(newer),
+        txn: None,
     });
     assert_eq!(decode_entry(&raise), refused);
     // An unknown command decodes as a missing one, so the version check must come first to give a
@@ -88,6 +90,7 @@ fn raise_to_unsupported_version_is_rejected_regardless_of_entry_header() {
         at: CellTime(5),
         wall_ms: 6,
         command: Command::RaiseVersion(NEWEST_VERSION),
+        txn: None,
     });
     // The version is the last byte, because it is the command's only field.
     assert_eq!(bytes.last(), Some(&(NEWEST_VERSION.0 as u8)));
@@ -118,6 +121,7 @@ fn tick_encoding_is_stable() {
         at: CellTime(5),
         wall_ms: 6,
         command: Command::tick(),
+        txn: None,
     });
     assert_eq!(bytes, [8, 1, 16, 5, 24, 6, 90, 0]);
 }

@@ -25,6 +25,7 @@ use crate::ids::{
     actor, attributes, bad_enum, body, checkpoint_hashes, conversation, digest, instance, name,
     narrow_u8, offer, optional_conversation, optional_name, request_id, required,
 };
+use crate::records::shared_txn;
 use crate::routing_config::from_wire::optional_priority;
 use crate::routing_config::residency;
 
@@ -36,6 +37,7 @@ pub(super) fn entry(stored: &pb::Entry) -> DecodeResult<Entry> {
         at: CellTime(stored.at_ms),
         wall_ms: stored.wall_ms,
         command: command(cmd)?,
+        txn: stored.attached_txn.as_ref().map(shared_txn).transpose()?,
     })
 }
 
@@ -106,6 +108,7 @@ fn command(stored: &Stored) -> DecodeResult<Command> {
             Command::TakeRegion(Arc::new(migration::take_region(taken)?))
         }
         Stored::HandOverAgents(given) => Command::GiveAgents(migration::give_agents(given)?),
+        Stored::Txn(txn) => Command::Txn(shared_txn(txn)?),
     })
 }
 

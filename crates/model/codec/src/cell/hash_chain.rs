@@ -1,5 +1,5 @@
 //! Applies log entries while maintaining the state machine's hash chain: `h = H(previous h, index,
-//! reply, events)`.
+//! reply, events, digest of the record store)`.
 //!
 //! Replicas and the verifier all advance the chain through this one function. State machines that
 //! produced the same replies and events have the same hash, and after a divergence the hashes never
@@ -44,17 +44,24 @@ impl HashChainApplier {
     /// never fails.
     pub fn apply(&mut self, cell: &mut Cell, index: LogIndex, entry: &Entry) -> Applied {
         let applied = cell.apply(index, entry);
-        let chain = self.next(cell.state().meta().chain, index, &applied);
+        let records = cell.state().records().digest();
+        let chain = self.next(cell.state().meta().chain, index, &applied, records);
         cell.set_chain(chain);
         applied
     }
 
     /// Returns the running hash of the state machine's replies and events after the entry at
     /// `index`.
-    fn next(&mut self, before: Digest, index: LogIndex, applied: &Applied) -> Digest {
+    fn next(
+        &mut self,
+        before: Digest,
+        index: LogIndex,
+        applied: &Applied,
+        records: [u64; 4],
+    ) -> Digest {
         self.bytes.clear();
         let reply = applied.reply.as_ref().map_err(refusal_code);
-        self.append(&(before, index, reply, &applied.events));
+        self.append(&(before, index, reply, &applied.events, records));
         for event in &applied.events {
             if let Event::RoutingConfigActivated { config } = event {
                 let content = routing_config_to_wire(&config.config).encode_to_vec();
@@ -129,5 +136,6 @@ fn refusal_code(refusal: &Refusal) -> u32 {
         Refusal::TeamOrSkillNotFound { .. } => 42,
         Refusal::ContractFull { .. } => 43,
         Refusal::ConversationFull { .. } => 44,
+        Refusal::Txn(_) => 45,
     }
 }

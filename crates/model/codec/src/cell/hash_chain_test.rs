@@ -45,6 +45,7 @@ impl ChainedCell {
             at: CellTime(self.index),
             wall_ms: 1_700_000_000_000,
             command,
+            txn: None,
         };
         let index = LogIndex(self.index);
         self.applier.apply(&mut self.cell, index, &entry).events

@@ -19,6 +19,7 @@ use crate::ids::{
     actor_to_wire, attributes_to_wire, body_to_wire, checkpoint_to_wire, conversation_to_wire,
     digest_to_wire, instance_to_wire, offer_to_wire, request_id_to_wire,
 };
+use crate::records::txn_to_wire;
 use crate::routing_config::residency_to_wire;
 use crate::routing_config::to_wire::optional_priority;
 use crate::snapshot::cell_to_wire::shift;
@@ -30,6 +31,7 @@ pub(super) fn entry(entry: &Entry) -> pb::Entry {
         wall_ms: entry.wall_ms,
         machine_version: required_version_to_wire(entry.command.readable_since()),
         traceparent: String::new(),
+        attached_txn: entry.txn.as_deref().map(txn_to_wire),
         command: Some(command(&entry.command)),
     }
 }
@@ -99,6 +101,7 @@ fn command(command: &Command) -> Stored {
         Command::GiveRegion(region) => Stored::HandOverRegion(give_region(region)),
         Command::TakeRegion(taken) => Stored::TakeOverRegion(migration::take_region_to_wire(taken)),
         Command::GiveAgents(given) => Stored::HandOverAgents(migration::give_agents_to_wire(given)),
+        Command::Txn(txn) => Stored::Txn(txn_to_wire(txn)),
     }
 }
 

@@ -21,20 +21,26 @@ use types::ids::{CellId, CellTime, MachineVersion, NodeId, RoutingConfigVersion,
 use crate::cell::migration::agent_placements;
 use crate::error::CodecError;
 use crate::ids::{name, request_id, required};
+use crate::records::shared_txn;
 
 type DecodeResult<T> = Result<T, CodecError>;
 
 pub(super) fn entry(stored: &pb::ControlEntry) -> DecodeResult<ControlEntry> {
     let cmd = required(stored.command.as_ref(), "command")?;
+    let command = match (command(cmd)?, &stored.attached_txn) {
+        (command, Some(txn)) => ControlCommand::WithTxn(Box::new(command), shared_txn(txn)?),
+        (command, None) => command,
+    };
     Ok(ControlEntry {
         at: CellTime(stored.at_ms),
         wall_ms: stored.wall_ms,
-        command: command(cmd)?,
+        command,
     })
 }
 
 fn command(stored: &Stored) -> DecodeResult<ControlCommand> {
     Ok(match stored {
+        Stored::Txn(txn) => ControlCommand::Txn(shared_txn(txn)?),
         Stored::Bootstrap(cmd) => ControlCommand::Bootstrap(bootstrap(cmd)?),
         Stored::Join(cmd) => ControlCommand::Join(join(cmd)?),
         Stored::NodeAddress(moved) => ControlCommand::NodeAddress(node_address(moved)?),

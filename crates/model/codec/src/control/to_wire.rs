@@ -21,6 +21,7 @@ use super::CONTROL_ENTRY_FORMAT;
 use crate::cell::migration::agent_placements_to_wire;
 use crate::error::required_version_to_wire;
 use crate::ids::request_id_to_wire;
+use crate::records::txn_to_wire;
 
 pub(super) fn entry(entry: &ControlEntry) -> pb::ControlEntry {
     pb::ControlEntry {
@@ -28,12 +29,18 @@ pub(super) fn entry(entry: &ControlEntry) -> pb::ControlEntry {
         at_ms: entry.at.0,
         wall_ms: entry.wall_ms,
         machine_version: required_version_to_wire(entry.command.min_version()),
+        attached_txn: match &entry.command {
+            ControlCommand::WithTxn(_, txn) => Some(txn_to_wire(txn)),
+            _ => None,
+        },
         command: Some(command(&entry.command)),
     }
 }
 
 fn command(command: &ControlCommand) -> Stored {
     match command {
+        ControlCommand::Txn(txn) => Stored::Txn(txn_to_wire(txn)),
+        ControlCommand::WithTxn(carrier, _) => self::command(carrier),
         ControlCommand::Bootstrap(cmd) => Stored::Bootstrap(bootstrap(cmd)),
         ControlCommand::Join(cmd) => Stored::Join(join(cmd)),
         ControlCommand::NodeAddress(moved) => Stored::NodeAddress(node_address(moved)),

@@ -97,6 +97,7 @@ fn snapshot_record(record: &Body) -> DecodeResult<SnapshotRecord> {
         }
         Body::Customer(stored) => SnapshotRecord::Customer(Arc::new(customer(stored)?)),
         Body::Conversation(stored) => SnapshotRecord::Conversation(Arc::new(conversation(stored)?)),
+        Body::Store(stored) => SnapshotRecord::Store(crate::records::part(stored)?),
         Body::Tail(_) => return Err(corrupt_snapshot("there is more than one tail record")),
     })
 }

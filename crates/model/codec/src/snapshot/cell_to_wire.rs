@@ -52,6 +52,7 @@ pub(super) fn record(part: &SnapshotRecord) -> pb::CellRecord {
         }
         SnapshotRecord::Customer(value) => Body::Customer(customer(value)),
         SnapshotRecord::Conversation(value) => Body::Conversation(conversation(value)),
+        SnapshotRecord::Store(part) => Body::Store(crate::records::part_to_wire(part)),
     };
     pb::CellRecord { record: Some(body) }
 }
@@ -331,7 +332,8 @@ pub(crate) fn idempotency_record(row: &IdempotencyRecord) -> pb::IdempotencyReco
 pub(crate) fn command_result(command_result: &CommandResult) -> pb::idempotency_record::Done {
     use pb::idempotency_record::Done as Stored;
     match command_result {
-        CommandResult::Nothing => Stored::Nothing(pb::DoneNothing {}),
+        // The record store keeps the results of transactions itself.
+        CommandResult::Nothing | CommandResult::Txn(_) => Stored::Nothing(pb::DoneNothing {}),
         CommandResult::Opened(opened) => Stored::Opened(pb::DoneOpened {
             conversation: Some(conversation_to_wire(opened.conversation)),
             queue: opened.queue.to_string(),

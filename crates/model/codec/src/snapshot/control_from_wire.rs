@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use proto_internal::store::v1::{self as pb, control_record::Record as Body};
+use records::Records;
 use topology::abandon::AbandonedCell;
 use topology::home::AgentPlacement;
 use topology::idempotency::ControlRequestRecord;
@@ -17,7 +18,7 @@ use topology::state::{
     CellRecord, ClusterRecord, DecommissionRecord, DrainRecord, NodeRecord, SiteRecord,
     StoredRoutingConfig,
 };
-use topology::{ControlOutcome, ControlState};
+use topology::{ControlOutcome, ControlState, ControlStateMachine};
 use types::buckets::BUCKETS;
 use types::ids::{
     CellId, CellTime, LogIndex, MachineVersion, NodeId, RoutingConfigVersion, SiteId,
@@ -30,10 +31,11 @@ use crate::control::from_wire::{
 };
 use crate::error::{CodecError, check_format};
 use crate::ids::{name, request_id, required};
+use crate::records::part;
 
 type DecodeResult<T> = Result<T, CodecError>;
 
-pub(super) fn control_state<C: AsRef<[u8]>>(chunks: &[C]) -> DecodeResult<ControlState> {
+pub(super) fn machine<C: AsRef<[u8]>>(chunks: &[C]) -> DecodeResult<ControlStateMachine> {
     let mut reader = ChunkReader::new(chunks);
     let mut next = || -> DecodeResult<Option<Body>> {
         let record = reader.next::<pb::ControlRecord>()?;
@@ -45,6 +47,7 @@ pub(super) fn control_state<C: AsRef<[u8]>>(chunks: &[C]) -> DecodeResult<Contro
         return Err(corrupt_snapshot("the first record is not a head record"));
     };
     let mut control_state = head(&stored)?;
+    let mut store = Records::default();
     let mut records = 1;
     loop {
         match next()? {
@@ -55,12 +58,12 @@ pub(super) fn control_state<C: AsRef<[u8]>>(chunks: &[C]) -> DecodeResult<Contro
                     "the record count does not match the tail record",
                 ));
             }
-            Some(record) => load(&mut control_state, record)?,
+            Some(record) => load(&mut control_state, &mut store, record)?,
         }
         records += 1;
     }
     match next()? {
-        None => Ok(control_state),
+        None => Ok(ControlStateMachine::from_state(control_state).with_records(store)),
         Some(_) => Err(corrupt_snapshot("there is data after the tail record")),
     }
 }
@@ -90,8 +93,9 @@ fn head(stored: &pb::ControlHead) -> DecodeResult<ControlState> {
     Ok(control_state)
 }
 
-fn load(state: &mut ControlState, record: Body) -> DecodeResult<()> {
+fn load(state: &mut ControlState, store: &mut Records, record: Body) -> DecodeResult<()> {
     match record {
+        Body::Store(stored) => store.restore(part(&stored)?).map_err(corrupt_snapshot)?,
         Body::Head(_) | Body::Tail(_) => {
             return Err(corrupt_snapshot("there is more than one head record"));
         }

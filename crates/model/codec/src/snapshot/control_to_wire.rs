@@ -101,6 +101,12 @@ fn placement(agent: &AgentId, placement: &AgentPlacement) -> pb::ControlAgentPla
     }
 }
 
+pub(super) fn store_part(part: &records::Part) -> Record {
+    Record {
+        record: Some(Body::Store(crate::records::part_to_wire(part))),
+    }
+}
+
 pub(super) fn tail(records: u64) -> Record {
     Record {
         record: Some(Body::Tail(pb::SnapshotTail { records })),
@@ -219,7 +225,8 @@ fn request(scope: RequestScope, row: &ControlRequestRecord) -> pb::ControlReques
         RequestScope::RoutingConfig => pb::RequestScope::RoutingConfig,
     };
     let done = match &row.outcome {
-        ControlOutcome::Nothing => Done::Nothing(pb::DoneNothing {}),
+        // The record store keeps the results of transactions itself.
+        ControlOutcome::Nothing | ControlOutcome::Txn(_) => Done::Nothing(pb::DoneNothing {}),
         ControlOutcome::Joined { node } => Done::Joined(node.0),
         ControlOutcome::CellCreated { cell } => Done::CellCreated(cell.0),
         ControlOutcome::Layout { version } => Done::Layout(*version),

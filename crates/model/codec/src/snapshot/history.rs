@@ -116,6 +116,7 @@ impl History {
             at: CellTime(self.now),
             wall_ms: 1_700_000_000_000 + self.now,
             command,
+            txn: None,
         };
         let index = LogIndex(self.index);
         self.applier.apply(&mut self.cell, index, &entry);

@@ -129,6 +129,7 @@ fn residency_of_removed_account_round_trips() {
             at: CellTime(0),
             wall_ms: 0,
             command,
+            txn: None,
         };
         cell.apply(LogIndex(index), &entry).reply.unwrap();
     }
@@ -229,6 +230,7 @@ fn newer_machine_version_is_rejected_and_reported() {
         at: CellTime(1),
         wall_ms: 1,
         command: Command::RaiseVersion(version),
+        txn: None,
     };
     cell.apply(LogIndex(1), &raise(NEWEST_VERSION));
     let decoded = decode_cell(&chunks(&cell)).expect("the version is supported");
@@ -485,22 +487,17 @@ fn with_second_voter(mut state: ControlState) -> ControlStateMachine {
 #[test]
 fn control_snapshot_round_trips_with_identical_bytes() {
     for control in [ControlStateMachine::new(), control()] {
-        let encoded: Vec<_> = ControlChunks::new(control.state()).collect();
+        let encoded: Vec<_> = ControlChunks::new(&control).collect();
         assert!(encoded.iter().all(|chunk| chunk.len() <= CHUNK_BYTES_MAX));
         let decoded = decode_control(&encoded).expect("the snapshot decodes");
         assert_eq!(decoded, control);
-        assert_eq!(
-            ControlChunks::new(decoded.state()).collect::<Vec<_>>(),
-            encoded
-        );
+        assert_eq!(ControlChunks::new(&decoded).collect::<Vec<_>>(), encoded);
     }
 }
 
 #[test]
 fn decoding_corrupt_control_snapshot_does_not_panic() {
-    let bytes = ControlChunks::new(control().state())
-        .collect::<Vec<_>>()
-        .concat();
+    let bytes = ControlChunks::new(&control()).collect::<Vec<_>>().concat();
     for at in (0..bytes.len()).step_by(7) {
         let mut damaged = bytes.clone();
         damaged[at] ^= 1 << (at % 8);

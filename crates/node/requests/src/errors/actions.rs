@@ -106,6 +106,7 @@ pub fn acd_refusal(refused: &Domain) -> Refusal {
         | Domain::JustArchived { .. }
         | Domain::TooManyRemoteRequests { .. }
         | Domain::LeaseTooEarly { .. } => transient_refusal(refused),
+        Domain::Txn(error) => crate::record_calls::txn_refusal(error),
         // Only the leader proposes this command, so no client sees this refusal.
         Domain::ArchiveMismatch { .. } => build(R::Internal),
     }

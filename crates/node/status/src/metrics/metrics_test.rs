@@ -1,7 +1,6 @@
-//! Tests for metric declarations and the metrics reference.
+//! Tests for the metrics of the control group's leader.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::collections::BTreeMap;
 
 use control_plane::testing::TestCluster;
 use topology::ControlCommand;
@@ -21,45 +20,6 @@ fn samples(page: &str) -> BTreeMap<&str, f64> {
             (name, value.parse().unwrap())
         })
         .collect()
-}
-
-#[test]
-fn metrics_reference_is_up_to_date() {
-    let checked_in =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/reference/metrics.md");
-    let checked_in = std::fs::read_to_string(checked_in).unwrap();
-    assert!(
-        checked_in == reference_markdown(),
-        "docs/reference/metrics.md is stale: cargo run -p server --example metrics_reference > docs/reference/metrics.md"
-    );
-}
-
-#[test]
-fn metric_names_are_unique_and_follow_conventions() {
-    let mut names = BTreeSet::new();
-    for series in table() {
-        let name = series.name;
-        assert!(names.insert(name), "{name} is declared twice");
-        assert_eq!(
-            name.ends_with("_total"),
-            series.kind == MetricKind::Counter,
-            "{name}"
-        );
-        assert!(
-            name.starts_with("antiphon_") || name.starts_with("process_"),
-            "{name}"
-        );
-        assert!(series.help.ends_with('.'), "{name}: {}", series.help);
-        for unit in ["_ms", "_us", "_mib", "_percent"] {
-            assert!(!name.contains(unit), "{name}");
-        }
-        for label in series.labels {
-            assert!(
-                !["conversation", "customer", "agent"].contains(label),
-                "{name}"
-            );
-        }
-    }
 }
 
 /// Returns the metric samples for pending moves of a site's customers to another cell.

@@ -3,7 +3,7 @@
 //! The output is deterministic, and a test compares it with the checked-in file. For guidance on
 //! responding to a metric, see `deploy/alerts.yml` and the runbook.
 
-use super::table;
+use telemetry::metrics::MetricDesc;
 
 /// The introduction of the reference, including the command that regenerates it.
 const INTRODUCTION: &str = "\
@@ -27,10 +27,10 @@ instance before summing.
 
 /// Returns the metrics reference as Markdown.
 #[must_use]
-pub fn reference_markdown() -> String {
+pub fn reference_markdown(table: &[MetricDesc]) -> String {
     let mut text = INTRODUCTION.to_owned();
     text.push_str("| Metric | Type | Labels | Description |\n| --- | --- | --- | --- |\n");
-    for series in table() {
+    for series in table {
         let labels: Vec<String> = series
             .labels
             .iter()

@@ -258,9 +258,10 @@ impl ConversationActor {
         match message {
             ActorMessage::Execute {
                 command,
+                txn,
                 trace,
                 answer,
-            } => self.execute(*command, trace, answer),
+            } => self.execute(*command, txn, trace, answer),
             ActorMessage::Attach {
                 cursor,
                 observe,
@@ -289,6 +290,7 @@ impl ConversationActor {
     fn execute(
         &mut self,
         command: Command,
+        txn: Option<Arc<records::Txn>>,
         trace: Option<Box<TraceContext>>,
         answer: ReplySender<CommandResult>,
     ) {
@@ -302,7 +304,7 @@ impl ConversationActor {
                 return;
             }
         }
-        let payload = self.core.stamp_traced(command, trace.as_deref());
+        let payload = self.core.stamp_request(command, txn, trace.as_deref());
         self.propose(payload, ProposalOrigin::Caller(answer));
     }
 

@@ -194,6 +194,7 @@ fn entry(command: Command) -> Vec<u8> {
         at: CellTime(1),
         wall_ms: 1,
         command,
+        txn: None,
     })
 }
 

@@ -360,6 +360,7 @@ async fn first_entry_after_a_restart(had_leader: bool) -> LeaderStarted {
             at: CellTime(at),
             wall_ms,
             command: Command::LeaderStarted(first),
+            txn: None,
         })
     };
     let fixture = CellFixture::before_any_leader(|group| {

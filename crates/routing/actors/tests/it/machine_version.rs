@@ -199,6 +199,7 @@ fn entry(command: Command) -> Vec<u8> {
         at: CellTime(1),
         wall_ms: 1,
         command,
+        txn: None,
     })
 }
 
@@ -255,6 +256,7 @@ fn snapshot(version: MachineVersion) -> Vec<Bytes> {
         at: CellTime(1),
         wall_ms: 1,
         command: Command::RaiseVersion(version),
+        txn: None,
     };
     cell.apply(LogIndex(7), &raise);
     codec::snapshot::CellChunks::new(cell.freeze())

@@ -522,6 +522,7 @@ async fn cell_time_advances_normally_after_full_cluster_restart() {
             without_leader_ms: 0,
             after_restart_of_all: true,
         }),
+        txn: None,
     };
     fixture.group.inject(&codec::cell::encode_entry(&first));
     fixture.group.follow(2, None);

@@ -91,6 +91,7 @@ impl SimulatedCell {
             at: CellTime(now_ms),
             wall_ms: now_ms,
             command,
+            txn: None,
         };
         let applied = self.cell.apply(index, &entry);
         if let Some(watch) = &mut self.watch {

@@ -119,6 +119,7 @@ fn fill_backlog_to(acd: &mut TestAcd, count: u64) {
                 at: CellTime(acd.now_ms),
                 wall_ms: 0,
                 command,
+                txn: None,
             };
             let done = acd.cell.apply(LogIndex(acd.index), &entry);
             done.reply.unwrap();

@@ -20,6 +20,7 @@ pub(crate) fn apply_unchecked(acd: &mut TestAcd, command: Command) -> Reply {
         at: CellTime(acd.now_ms),
         wall_ms: 1,
         command,
+        txn: None,
     };
     acd.cell.apply(LogIndex(acd.index), &entry).reply
 }

@@ -176,6 +176,7 @@ fn restored_replica_reserves_no_earlier_than_others() {
         at: CellTime(west.now_ms),
         wall_ms: 1_700_000_000_000 + west.now_ms,
         command: Command::tick(),
+        txn: None,
     };
     loaded.apply(LogIndex(west.index + 1), &entry);
     west.apply(Command::tick());

@@ -39,6 +39,7 @@ mod overflow_test;
 mod pause_test;
 mod property_test;
 mod reconcile_test;
+mod records_test;
 mod remote_presence_test;
 mod remote_queue_test;
 mod remote_routing_test;

@@ -234,6 +234,7 @@ fn apply_unchecked(acd: &mut TestAcd, command: Command) {
         at: CellTime(acd.now_ms),
         wall_ms: 1,
         command,
+        txn: None,
     };
     acd.cell.apply(LogIndex(acd.index), &entry).reply.unwrap();
 }

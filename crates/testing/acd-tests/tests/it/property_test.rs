@@ -399,6 +399,7 @@ fn run_with_coverage(
             version: RoutingConfigVersion(1),
             config: std::sync::Arc::new(random_config(4)),
         }),
+        txn: None,
     };
     acd.cell = Cell::new(CELL);
     acd.index = 0;
@@ -432,6 +433,7 @@ fn run_with_coverage(
                 at: CellTime(acd.now_ms),
                 wall_ms: 1_700_000_000_000 + acd.now_ms,
                 command,
+                txn: None,
             }
         });
         let before = acd.cell.state().clone();

@@ -346,6 +346,7 @@ fn open_many(acd: &mut TestAcd, name: &str) {
             at: CellTime(acd.now_ms),
             wall_ms: 0,
             command: Command::Open(open),
+            txn: None,
         };
         let applied = acd.cell.apply(LogIndex(acd.index), &entry);
         applied.reply.unwrap();

@@ -97,6 +97,7 @@ fn routing_classes_update_1024_per_entry_and_keep_order() {
             at: CellTime(acd.now_ms),
             wall_ms: 0,
             command: Command::Open(open),
+            txn: None,
         };
         acd.cell.apply(LogIndex(acd.index), &entry).reply.unwrap();
     }
@@ -316,6 +317,7 @@ fn conversations_of_dropped_configs_are_repinned_1024_per_entry() {
             at: CellTime(acd.now_ms),
             wall_ms: 0,
             command: Command::Open(open),
+            txn: None,
         };
         let applied = acd.cell.apply(LogIndex(acd.index), &entry);
         applied.reply.unwrap();
@@ -363,6 +365,7 @@ fn restored_queue_applies_new_rules_to_waiting_work() {
             at: CellTime(acd.now_ms),
             wall_ms: 0,
             command: Command::Open(open),
+            txn: None,
         };
         let applied = acd.cell.apply(LogIndex(acd.index), &entry);
         applied.reply.unwrap();

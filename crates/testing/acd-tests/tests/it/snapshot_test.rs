@@ -34,6 +34,7 @@ fn snapshot_records_have_stable_order_and_restore_same_state() {
         at: CellTime(acd.now_ms + 30_000),
         wall_ms: 0,
         command: acd::command::Command::tick(),
+        txn: None,
     };
     let index = LogIndex(acd.index + 1);
     assert_eq!(loaded.apply(index, &entry), acd.cell.apply(index, &entry));
@@ -98,6 +99,7 @@ fn restored_replica_quarantines_in_same_order_as_original() {
         at: CellTime(acd.now_ms),
         wall_ms: 1_700_000_000_000 + acd.now_ms,
         command: command.clone(),
+        txn: None,
     };
     let again = restored.apply(LogIndex(acd.index + 1), &entry);
     let original = acd.apply(command);

@@ -185,6 +185,7 @@ fn tick_fires_at_most_256_deadlines_in_order_and_reports_more_due() {
             at: types::ids::CellTime(acd.now_ms),
             wall_ms: 0,
             command: Command::CustomerPresence(presence),
+            txn: None,
         };
         acd.cell
             .apply(types::ids::LogIndex(acd.index), &entry)

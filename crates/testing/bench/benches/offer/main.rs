@@ -101,6 +101,7 @@ impl BenchCell {
             at,
             wall_ms: self.at_ms,
             command,
+            txn: None,
         };
         (index, entry)
     }

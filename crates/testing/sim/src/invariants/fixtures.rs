@@ -35,6 +35,7 @@ pub(super) fn apply(cell: &mut Cell, command: Command) -> CommandResult {
         at: CellTime(0),
         wall_ms: 0,
         command,
+        txn: None,
     };
     let index = LogIndex(cell.applied().0 + 1);
     cell.apply(index, &entry).reply.unwrap()

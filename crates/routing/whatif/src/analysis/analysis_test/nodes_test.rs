@@ -131,6 +131,7 @@ fn record_entry(recorder: &mut Recorder, (id, index): (u32, u64), (hour, command
         at: CellTime(hour * HOUR_MS),
         wall_ms: hour * HOUR_MS,
         command,
+        txn: None,
     };
     let applied = cell.apply(LogIndex(index), &entry);
     recorder.observe(&cell, &entry, &applied);
@@ -251,6 +252,7 @@ fn counts_config_changes_within_period() {
             at: CellTime(hour * HOUR_MS),
             wall_ms: hour * HOUR_MS,
             command: Command::ActivateRoutingConfig(adopted),
+            txn: None,
         };
         let applied = cell.apply(LogIndex(version), &entry);
         recorder.observe(&cell, &entry, &applied);

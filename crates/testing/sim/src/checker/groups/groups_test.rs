@@ -32,6 +32,7 @@ fn log_of(commands: Vec<Command>) -> Vec<LogRecord> {
             at: types::ids::CellTime(1_000 * index),
             wall_ms: 0,
             command,
+            txn: None,
         };
         let body = EntryBody {
             kind: Some(Kind::Command(codec::cell::encode_entry(&entry).into())),

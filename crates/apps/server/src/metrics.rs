@@ -1,0 +1,34 @@
+//! Combines the metrics of the engine and of the services into one page and one reference.
+
+#[cfg(test)]
+mod deploy_test;
+#[cfg(test)]
+mod table_test;
+
+use service_kit::Runner;
+use status::metrics::MetricsCollector;
+use telemetry::metrics::MetricDesc;
+
+/// The metrics that each service crate declares.
+const SERVICE_METRICS: &[&[MetricDesc]] = &[service_kit::METRICS, webhooks::METRICS];
+
+/// Returns every metric that a node exports.
+pub fn table() -> Vec<MetricDesc> {
+    [status::metrics::table(), SERVICE_METRICS.concat()].concat()
+}
+
+/// Returns the metrics reference as Markdown.
+pub fn reference() -> String {
+    status::metrics::reference_markdown(&table())
+}
+
+/// Renders the metrics page.
+pub(crate) async fn render(engine: &MetricsCollector, runner: &Runner, is_ready: bool) -> String {
+    let mut page = engine.collect(is_ready).await;
+    // A registry omits labeled metrics until their first sample.
+    for desc in SERVICE_METRICS.iter().copied().flatten() {
+        page.metric(desc);
+    }
+    runner.write_metrics(&mut page);
+    page.into_text()
+}

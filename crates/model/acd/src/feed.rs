@@ -1,0 +1,193 @@
+//! Derives the business events of the cell's feed from the ACD's own events.
+//!
+//! Invariant: a business event contains IDs and numbers, and never text or a customer's ID.
+
+use crate::agent::Agent;
+use crate::command::{Actor, AgentStatus, Command};
+use crate::conversation::{Conversation, Ending, Phase};
+use crate::event::Event;
+use crate::state::State;
+use crate::transcript::{Author, Item, ItemKind};
+use types::ids::AgentId;
+
+/// The facts that an event has besides those of its conversation.
+type Facts = Vec<(&'static str, String)>;
+
+/// Returns the business event for an event that is about to be applied to `state`, if it has one.
+/// `cause` is the command that produced the event, or `None` for timers and matching.
+pub(crate) fn business_event(
+    state: &State,
+    event: &Event,
+    cause: Option<&Command>,
+) -> Option<records::Event> {
+    let (found, (kind, facts)) = match event {
+        Event::Opened { conversation } => (conversation, ("conversation.opened", Facts::new())),
+        Event::ItemAdded { conversation, item } => {
+            let reported = item_event(state, item)?;
+            (state.conversation(*conversation)?, reported)
+        }
+        Event::OwnerChanged {
+            conversation,
+            before,
+            owner: Some(owner),
+            ..
+        } if before.as_ref() != Some(owner) => {
+            let reported = ("conversation.assigned", vec![("agent", owner.to_string())]);
+            (state.conversation(*conversation)?, reported)
+        }
+        Event::PhaseChanged {
+            conversation,
+            phase,
+            ..
+        } if phase.is_over() => {
+            let found = state.conversation(*conversation)?;
+            (found, end_event(&found.phase, phase)?)
+        }
+        Event::Rated {
+            conversation,
+            rating,
+        } => {
+            let reported = (
+                "conversation.rated",
+                vec![("score", rating.score.to_string())],
+            );
+            (state.conversation(*conversation)?, reported)
+        }
+        Event::AgentChanged { agent } => return status_event(state, agent, cause),
+        _ => return None,
+    };
+    let data = conversation_facts(found).into_iter().chain(facts);
+    Some(build(
+        kind,
+        found.id.to_string(),
+        cause,
+        data,
+        found.synthetic,
+    ))
+}
+
+fn conversation_facts(conversation: &Conversation) -> [(&'static str, String); 2] {
+    [
+        ("queue", conversation.queue.to_string()),
+        ("account", conversation.account.to_string()),
+    ]
+}
+
+fn item_event(state: &State, item: &Item) -> Option<(&'static str, Facts)> {
+    match &item.kind {
+        ItemKind::Message(message) if state.records.wants_message_events() => {
+            let author = match message.author {
+                Author::Customer => "customer",
+                Author::Agent(_) => "agent",
+                Author::Bot => "bot",
+                Author::Supervisor(_) => "supervisor",
+                Author::System => "system",
+            };
+            let facts = vec![
+                ("sequence", item.sequence.0.to_string()),
+                ("author", author.to_owned()),
+            ];
+            Some(("message.created", facts))
+        }
+        ItemKind::TransferredToQueue { queue } => Some((
+            "conversation.transferred",
+            vec![("toQueue", queue.to_string())],
+        )),
+        ItemKind::TransferredToAgent { agent } => Some((
+            "conversation.transferred",
+            vec![("toAgent", agent.to_string())],
+        )),
+        _ => None,
+    }
+}
+
+/// Reports the end of a conversation as the customer sees it, which is before any wrap-up.
+fn end_event(before: &Phase, after: &Phase) -> Option<(&'static str, Facts)> {
+    let kind = match after {
+        _ if before.is_over() => return None,
+        Phase::Closed(closed) if matches!(closed.how, Ending::Abandoned { .. }) => {
+            "conversation.abandoned"
+        }
+        _ => "conversation.closed",
+    };
+    let agent = before.owner().map(|agent| ("agent", agent.to_string()));
+    Some((kind, agent.into_iter().collect()))
+}
+
+fn status_event(state: &State, after: &Agent, cause: Option<&Command>) -> Option<records::Event> {
+    let before = state.agent(&after.name)?;
+    let (previous, current) = (status(before), status(after));
+    (previous != current).then(|| {
+        let data = [("status", current), ("previousStatus", previous)];
+        let data = data
+            .into_iter()
+            .map(|(name, value)| (name, value.to_owned()));
+        let synthetic = before.is_synthetic() || after.is_synthetic();
+        build(
+            "agent.status_changed",
+            after.name.to_string(),
+            cause,
+            data,
+            synthetic,
+        )
+    })
+}
+
+fn status(agent: &Agent) -> &'static str {
+    match (agent.session, &agent.status) {
+        (None, _) => "offline",
+        (Some(_), AgentStatus::Ready) => "ready",
+        (Some(_), AgentStatus::NotReady { .. }) => "not_ready",
+    }
+}
+
+fn build(
+    kind: &str,
+    subject: String,
+    cause: Option<&Command>,
+    data: impl Iterator<Item = (&'static str, String)>,
+    synthetic: bool,
+) -> records::Event {
+    let data = data.chain(synthetic.then(|| ("synthetic", "true".to_owned())));
+    records::Event {
+        kind: kind.to_owned(),
+        subject,
+        principal: cause
+            .and_then(sender)
+            .unwrap_or_else(|| "system".to_owned()),
+        data: data.map(|(name, value)| (name.to_owned(), value)).collect(),
+    }
+}
+
+/// Returns the name of the party that sent a command, or `None` if the cell's leader did.
+fn sender(command: &Command) -> Option<String> {
+    let agent = |agent: &AgentId| format!("agent:{agent}");
+    let actor = |actor: &Actor| match actor {
+        Actor::Customer => "customer".to_owned(),
+        Actor::Agent { agent: name, .. } => agent(name),
+        Actor::Bot { .. } => "bot".to_owned(),
+        Actor::Supervisor { supervisor } => supervisor.to_string(),
+    };
+    Some(match command {
+        Command::Open(_) | Command::Rate(_) => actor(&Actor::Customer),
+        Command::HandOff(_) => "bot".to_owned(),
+        Command::Send(send) => actor(&send.author),
+        Command::Close(close) => actor(&close.by),
+        Command::Transfer(transfer) => actor(&transfer.by),
+        Command::Hold(action) | Command::Resume(action) | Command::FinishWrapUp(action) => {
+            actor(&action.by)
+        }
+        Command::LogIn(log_in) => agent(&log_in.agent),
+        Command::LogOut(log_out) => agent(&log_out.agent),
+        Command::Accept(accept) => agent(&accept.offer.agent),
+        Command::Decline(decline) => agent(&decline.offer.agent),
+        Command::SetStatus(set) | Command::SetNextStatus(set) => match &set.supervisor {
+            Some(supervisor) => supervisor.to_string(),
+            None => agent(&set.agent),
+        },
+        Command::SignOutAgent(action) => action.supervisor.to_string(),
+        Command::Requeue(action) => action.supervisor.to_string(),
+        Command::Assign(action) => action.supervisor.to_string(),
+        _ => return None,
+    })
+}

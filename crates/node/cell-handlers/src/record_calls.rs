@@ -1,0 +1,37 @@
+//! Serves the cell's record store to the services of any node.
+
+use acd::command::Command;
+use acd::reply::CommandResult;
+use proto_api::v1::Refusal;
+use proto_internal::store::v1::{CommitTxnRequest, CommitTxnResponse, QueryRecordsRequest};
+use records::Records;
+use requests::errors::{action_error, internal};
+use requests::methods::Handlers;
+use requests::record_calls::{answer_query, requested_txn};
+
+use super::LeaderHandler;
+
+/// Declares the methods of the record store, which only nodes call.
+pub(super) fn declare(handlers: &mut Handlers<LeaderHandler>) {
+    handlers.add::<QueryRecordsRequest>(|leader, request, _| {
+        let revisions = leader.handle.view().record_revisions();
+        Box::pin(answer_query(request, revisions, move || {
+            leader.read_records()
+        }))
+    });
+    handlers.add::<CommitTxnRequest>(|leader, request, _| Box::pin(leader.commit_txn(request)));
+}
+
+impl LeaderHandler {
+    async fn read_records(&self) -> Result<Records, Refusal> {
+        let records = self.handle.read(|cell| cell.state().records().clone());
+        records.await.map_err(|error| action_error(&error))
+    }
+
+    async fn commit_txn(&self, request: &CommitTxnRequest) -> Result<CommitTxnResponse, Refusal> {
+        match self.execute(Command::Txn(requested_txn(request)?)).await? {
+            CommandResult::Txn(result) => Ok(codec::records::txn_result_to_wire(*result)),
+            _ => Err(internal("a transaction produced an unexpected result type")),
+        }
+    }
+}

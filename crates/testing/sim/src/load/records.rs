@@ -1,0 +1,142 @@
+//! The record load. It runs inside every node, as a service does: it competes with the other nodes for
+//! unique keys, reads acknowledged records back, and consumes the event feeds with a worker.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use platform::Random;
+use proto_api::v1::Refusal;
+use service_kit::{
+    Entity, FeedEvent, Runner, Scan, ServiceContext, Snapshot, Store, Transaction, Worker,
+};
+use tokio::time::sleep;
+
+use crate::checker::{Checker, ViolationReport};
+use crate::invariants::CheckResult;
+use crate::invariants::records_consistent::{check_present, check_unique};
+
+/// The number of transactions that one process attempts. Faults restart processes often.
+const ROUNDS: usize = 100;
+/// The longest pause between two transactions of a node, in milliseconds.
+const PAUSE_MS_MAX: u64 = 4_000;
+/// How long all nodes compete for the same unique key, in microseconds.
+const NAME_PERIOD_US: u64 = 3_000_000;
+/// The worker writes a record, and with it its cursor, for one event in this many.
+const EVENTS_PER_WRITE: u64 = 16;
+
+/// A record whose name is unique in its group.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Claim {
+    #[prost(string, tag = "1")]
+    id: String,
+    #[prost(string, tag = "2")]
+    name: String,
+}
+
+impl Entity for Claim {
+    const KIND: &'static str = "claim";
+
+    fn id(&self) -> String {
+        self.id.clone()
+    }
+
+    fn unique_keys(&self) -> Vec<String> {
+        vec![self.name.clone()]
+    }
+}
+
+/// A worker that reports every event to the checker.
+struct FeedReader(Checker);
+
+impl Worker for FeedReader {
+    fn name(&self) -> &'static str {
+        "simulation"
+    }
+
+    fn handle(
+        &self,
+        group: u32,
+        _records: &Snapshot,
+        event: &FeedEvent,
+        writes: &mut Transaction,
+    ) -> Result<(), Refusal> {
+        let found = self
+            .0
+            .records(|facts| facts.worker_saw(group, event.sequence));
+        report(&self.0, group, found);
+        if event.sequence.is_multiple_of(EVENTS_PER_WRITE) {
+            let id = format!("event-{}", event.sequence);
+            writes.put(&Claim {
+                name: id.clone(),
+                id,
+            });
+        }
+        Ok(())
+    }
+}
+
+fn report(checker: &Checker, group: u32, found: CheckResult) {
+    if let Err((rule, detail)) = found {
+        checker.report(ViolationReport::new(rule, format!("group {group}"), detail));
+    }
+}
+
+/// Starts the load and the worker on a node. They stop when the node does.
+pub fn start(context: &ServiceContext, checker: &Checker) {
+    Runner::start(
+        context,
+        vec![Arc::new(FeedReader(checker.clone()))],
+        Vec::new(),
+    );
+    let (store, random) = (context.store.clone(), context.env.random.fork());
+    let (stop, checker) = (context.stop.clone(), checker.clone());
+    let rounds = async move {
+        for _ in 0..ROUNDS {
+            sleep(Duration::from_millis(random.below(PAUSE_MS_MAX) + 1)).await;
+            // A refusal says nothing about the invariants, because faults cause many.
+            drop(claim(&store, &random, &checker).await);
+            drop(read_back(&store, &random, &checker).await);
+        }
+    };
+    let task = async move {
+        stop.run_until_cancelled(rounds).await;
+    };
+    context.env.edge.spawn("record load", task).detach();
+}
+
+/// Tries to take the current name in a random group, and checks that at most one record has it.
+async fn claim(store: &Store, random: &Random, checker: &Checker) -> Result<(), Refusal> {
+    let groups = store.groups();
+    let group = groups[random.below(groups.len() as u64) as usize];
+    let claim = Claim {
+        id: random.uuid(),
+        name: format!("name-{}", checker.now_us() / NAME_PERIOD_US),
+    };
+    let mut transaction = Transaction::default();
+    transaction.create(&claim);
+    if store.commit(group, transaction).await?.is_some() {
+        checker.records(|facts| facts.acknowledged.push((group, claim.id.clone())));
+    }
+    let owners = store
+        .scan::<Claim>(group, Scan::index_key(Claim::KIND, &claim.name))
+        .await?;
+    report(
+        checker,
+        group,
+        check_unique(&claim.name, owners.items.len()),
+    );
+    Ok(())
+}
+
+/// Reads a record whose creation any node has seen acknowledged.
+async fn read_back(store: &Store, random: &Random, checker: &Checker) -> Result<(), Refusal> {
+    let chosen = checker.records(|facts| {
+        let position = random.below(facts.acknowledged.len().max(1) as u64);
+        facts.acknowledged.get(position as usize).cloned()
+    });
+    if let Some((group, id)) = chosen {
+        let found = store.get::<Claim>(group, &id).await?;
+        report(checker, group, check_present(&id, found.is_some()));
+    }
+    Ok(())
+}
