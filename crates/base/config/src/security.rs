@@ -136,7 +136,7 @@ fn check_oidc(oidc: &OidcConfig, found: &mut Vec<ConfigProblem>) {
         &oidc.agent_groups,
     ];
     if groups.iter().all(|groups| groups.is_empty()) {
-        let message = "admits nobody; set oidc.admin_groups, oidc.supervisor_groups or \
+        let message = "admits no users; set oidc.admin_groups, oidc.supervisor_groups or \
                        oidc.agent_groups";
         push(found, "oidc.issuer", message);
     }

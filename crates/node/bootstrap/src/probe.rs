@@ -23,6 +23,8 @@ use crate::join::{WRONG_CLUSTER, anonymous, reason, send_join};
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of bytes to read from an unknown service.
 const REPLY_BYTES_MAX: u64 = 1_024;
+/// The first byte of the alert with which a TLS server rejects plain text.
+const TLS_ALERT: u8 = 21;
 
 /// The service that listens on a port.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -104,6 +106,10 @@ async fn probe_with_http(network: &Arc<dyn Network>, address: &str) -> Option<Po
     };
     // Whatever arrived before an error or the timeout still identifies the service.
     drop(timeout(PROBE_TIMEOUT, exchange).await);
+    // The port may be a node's API port with TLS, which cannot be verified without the CA.
+    if reply.first() == Some(&TLS_ALERT) {
+        return None;
+    }
     let reply = String::from_utf8_lossy(&reply);
     // A proxy reports a server error while the node behind it is not running yet.
     if reply.is_empty() || reply.starts_with("HTTP/1.1 5") {

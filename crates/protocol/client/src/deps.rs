@@ -14,6 +14,14 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 
+/// System CA bundle locations for Debian and Alpine, Fedora, SUSE, and macOS and the BSDs.
+const SYSTEM_CA_BUNDLES: [&str; 4] = [
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/ca-bundle.pem",
+    "/etc/ssl/cert.pem",
+];
+
 /// A bidirectional byte stream, such as a TCP connection.
 pub trait Io: AsyncRead + AsyncWrite + Unpin + Send + 'static {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send + 'static> Io for T {}
@@ -123,6 +131,12 @@ async fn dial_tcp(address: String) -> io::Result<BoxIo> {
 )]
 fn spawn_on_tokio(_name: &'static str, task: Pin<Box<dyn Future<Output = ()> + Send>>) {
     tokio::spawn(task);
+}
+
+/// Reads the system's CA certificates, in PEM format.
+pub(crate) fn system_ca_bundle() -> Option<Vec<u8>> {
+    let mut paths = SYSTEM_CA_BUNDLES.iter();
+    paths.find_map(|path| std::fs::read(path).ok())
 }
 
 /// The xoshiro256++ generator by Blackman and Vigna. Suitable for IDs and jitter, but not for

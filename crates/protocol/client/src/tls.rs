@@ -8,18 +8,11 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use tokio_rustls::TlsConnector;
 
-use crate::deps::BoxIo;
+use crate::deps::{BoxIo, system_ca_bundle};
 use crate::error::{CallError, CallErrorKind};
 
 /// The prefix of an address that uses TLS.
 pub(crate) const HTTPS: &str = "https://";
-/// System CA bundle locations for Debian and Alpine, Fedora, SUSE, and macOS and the BSDs.
-const SYSTEM_CA_BUNDLES: [&str; 4] = [
-    "/etc/ssl/certs/ca-certificates.crt",
-    "/etc/pki/tls/certs/ca-bundle.crt",
-    "/etc/ssl/ca-bundle.pem",
-    "/etc/ssl/cert.pem",
-];
 
 /// Encrypts connections. Cheap to clone.
 #[derive(Clone)]
@@ -40,12 +33,7 @@ impl Tls {
         if !addresses.iter().all(is_encrypted) {
             return Err(invalid("either all endpoints or none must use https://"));
         }
-        let read_system = || {
-            SYSTEM_CA_BUNDLES
-                .iter()
-                .find_map(|path| std::fs::read(path).ok())
-        };
-        let pem = ca_pem.map(<[u8]>::to_vec).or_else(read_system);
+        let pem = ca_pem.map(<[u8]>::to_vec).or_else(system_ca_bundle);
         let mut roots = RootCertStore::empty();
         let pem = pem.unwrap_or_default();
         roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&pem).map_while(Result::ok));

@@ -30,7 +30,7 @@ const PASSWORD: &str = "correct horse battery staple";
 const ADMITTED: [(&str, &str); 7] = [
     (
         "AuthService/SignIn",
-        "nobody customer agent supervisor admin key",
+        "anonymous customer agent supervisor admin key",
     ),
     ("ConversationService/Send", "customer admin"),
     ("AgentService/AgentSession", "agent supervisor admin"),
@@ -110,7 +110,7 @@ async fn callers(admin: &Client) -> [(&'static str, Option<String>); 6] {
         ..CreateApiKeyRequest::default()
     };
     [
-        ("nobody", None),
+        ("anonymous", None),
         ("customer", Some(admin.call(visitor).await.unwrap().token)),
         ("agent", Some(sign_up(admin, "gate-a", Role::Agent).await)),
         (
@@ -141,7 +141,7 @@ async fn every_rpc_admits_exactly_the_callers_in_its_access_rule() {
         }
         pace.reset();
         for rpc in all_rpcs() {
-            if name == "customer" || name == "nobody" {
+            if name == "customer" || name == "anonymous" {
                 pace.tick().await;
             }
             // The message cannot be decoded, so an admitted call changes nothing.
@@ -258,7 +258,7 @@ async fn certificate_is_reloaded_unless_the_new_files_are_invalid() {
         .unwrap();
     let node = server::run(config, env.clone()).await.unwrap();
     let address = node.addresses().api.to_string();
-    // A client that never starts its handshake delays nobody.
+    // A client that never starts its handshake does not delay others.
     let _silent = env.network.dial(&address).await.unwrap();
     assert!(is_trusted(&env, &address, &old.0).await);
     assert!(!is_trusted(&env, &address, &new.0).await);
