@@ -1,0 +1,286 @@
+//! A node's audit log: queues entries, writes them to the buffer file, and commits them.
+//!
+//! An entry stays queued, and in the file, until its group has committed it. Nothing is ever evicted:
+//! a full queue drops the new entry. Refusals may use only a part of the queue and of the record
+//! store, so they never take the place of other entries.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use parking_lot::Mutex;
+use ports::{AuditEvent, AuditLog};
+use proto_api::v1::ErrorReason;
+use service_kit::{CONTROL_GROUP, ServiceContext, Store, Transaction};
+use telemetry::metrics::{IntCounterVec, MetricDesc, MetricKind, Registry, register};
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::admission::{Admission, Verdict};
+use crate::buffer::{self, BufferFile, PENDING_BYTES_MAX};
+use crate::entry::EntryFactory;
+use crate::store::v1::StoredEntry;
+
+/// How long entries are collected before a commit, and the delay after a failed commit.
+const FLUSH_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a group without a leader may delay the entries of other groups.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a stalled disk may delay the caller. The entry stays queued.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often the number of suppressed refusals is recorded.
+pub(crate) const SUMMARY_INTERVAL: Duration = Duration::from_secs(600);
+/// Maximum number of entries in one transaction. An entry has at most 5 KiB.
+const BATCH_MAX: usize = 200;
+/// The action of the entry that counts suppressed refusals.
+pub(crate) const SUMMARY_ACTION: &str = "AuditService.SuppressRefusals";
+
+const DROPPED: MetricDesc = MetricDesc {
+    name: "antiphon_audit_entries_dropped_total",
+    kind: MetricKind::Counter,
+    help: "Audit entries that were not recorded, by reason: refusal_rate, refusal_quota or buffer_full.",
+    labels: &["reason"],
+};
+
+/// The metrics of the audit log.
+pub const METRICS: &[MetricDesc] = &[DROPPED];
+
+/// The entries that are not committed yet.
+#[derive(Default)]
+struct Pending {
+    /// The entries by sequence number, which counts from 1 in each process.
+    entries: BTreeMap<u64, StoredEntry>,
+    last_sequence: u64,
+    /// The size of the entries in the buffer file.
+    bytes: u64,
+}
+
+impl Pending {
+    fn push(&mut self, entry: StoredEntry) -> u64 {
+        self.last_sequence += 1;
+        self.bytes += buffer::frame_bytes(&entry);
+        self.entries.insert(self.last_sequence, entry);
+        self.last_sequence
+    }
+
+    fn remove(&mut self, sequence: u64) {
+        if let Some(entry) = self.entries.remove(&sequence) {
+            self.bytes -= buffer::frame_bytes(&entry);
+        }
+    }
+}
+
+/// The implementation of [`AuditLog`].
+pub(crate) struct Log {
+    store: Store,
+    factory: EntryFactory,
+    admission: Mutex<Admission>,
+    pending: Mutex<Pending>,
+    /// The number of refusals over the limit since the last summary.
+    suppressed: Mutex<u64>,
+    /// The sequence number up to which the writer has handled the entries.
+    written: watch::Sender<u64>,
+    wake_writer: Notify,
+    wake_flusher: Notify,
+    dropped: IntCounterVec,
+}
+
+#[async_trait::async_trait]
+impl AuditLog for Log {
+    async fn record(&self, event: AuditEvent) {
+        let Some(sequence) = self.admit(event) else {
+            return;
+        };
+        let mut written = self.written.subscribe();
+        let durable = written.wait_for(|written| *written >= sequence);
+        drop(timeout(WRITE_TIMEOUT, durable).await);
+    }
+
+    fn attachment(&self, event: &AuditEvent) -> Vec<u8> {
+        let mut transaction = Transaction::default();
+        transaction.put(&self.factory.entry(event));
+        self.store.attachment(event.group, transaction)
+    }
+}
+
+impl Log {
+    /// Loads the buffer file and starts the background task, which ends with the node.
+    pub(crate) async fn start(
+        context: &ServiceContext,
+        metrics: &Registry,
+    ) -> io::Result<Arc<Self>> {
+        let (file, entries) = BufferFile::load(context.env.disk.clone(), &context.data_dir).await?;
+        let mut pending = Pending::default();
+        for entry in entries {
+            pending.push(entry);
+        }
+        let dropped = DROPPED.counter_vec();
+        for reason in ["refusal_rate", "refusal_quota", "buffer_full"] {
+            dropped.with_label_values(&[reason]).reset();
+        }
+        register(metrics, &dropped);
+        let log = Arc::new(Self {
+            store: context.store.clone(),
+            factory: EntryFactory::new(context),
+            admission: Mutex::new(Admission::new(Instant::now())),
+            suppressed: Mutex::new(0),
+            written: watch::Sender::new(pending.last_sequence),
+            pending: Mutex::new(pending),
+            wake_writer: Notify::new(),
+            wake_flusher: Notify::new(),
+            dropped,
+        });
+        let (running, stop) = (log.clone(), context.stop.clone());
+        let task = async move {
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => {}
+                () = running.write_entries(file) => {}
+                () = running.flush_entries() => {}
+                () = running.summarize_refusals() => {}
+            }
+        };
+        context.env.edge.spawn("audit log", task).detach();
+        Ok(log)
+    }
+
+    /// Queues an event unless it is part of a flood, and returns its sequence number.
+    fn admit(&self, mut event: AuditEvent) -> Option<u64> {
+        let verdict = self.admission.lock().admit(&event, Instant::now());
+        match verdict {
+            Verdict::Repeat => None,
+            Verdict::Suppress => {
+                *self.suppressed.lock() += 1;
+                self.count_drop("refusal_rate");
+                None
+            }
+            Verdict::Record => {
+                if event.refusal.is_some() {
+                    // Every node knows how full this group is.
+                    event.group = CONTROL_GROUP;
+                }
+                self.enqueue(&event)
+            }
+        }
+    }
+
+    fn enqueue(&self, event: &AuditEvent) -> Option<u64> {
+        let entry = self.factory.entry(event);
+        let is_refusal = entry.is_refusal();
+        if is_refusal {
+            let used_bytes = self.store.local_control().0.usage().bytes;
+            if used_bytes >= self.store.quota_bytes(CONTROL_GROUP) / 2 {
+                self.count_drop("refusal_quota");
+                return None;
+            }
+        }
+        let bytes_max = match is_refusal {
+            true => PENDING_BYTES_MAX / 4,
+            false => PENDING_BYTES_MAX,
+        };
+        let mut pending = self.pending.lock();
+        if pending.bytes + buffer::frame_bytes(&entry) > bytes_max {
+            self.count_drop("buffer_full");
+            return None;
+        }
+        let sequence = pending.push(entry);
+        self.wake_writer.notify_one();
+        self.wake_flusher.notify_one();
+        Some(sequence)
+    }
+
+    fn count_drop(&self, reason: &str) {
+        self.dropped.with_label_values(&[reason]).inc();
+    }
+
+    /// Keeps the buffer file up to date. Concurrent entries share one sync.
+    async fn write_entries(&self, mut file: BufferFile) {
+        let mut is_failing = false;
+        loop {
+            self.wake_writer.notified().await;
+            let written = *self.written.borrow();
+            let (is_empty, rewrites, frames, last_sequence) = {
+                let pending = self.pending.lock();
+                let rewrites = file.needs_rewrite(pending.bytes);
+                let first = if rewrites { 0 } else { written + 1 };
+                let frames = buffer::encode(pending.entries.range(first..).map(|(_, entry)| entry));
+                let is_empty = pending.entries.is_empty();
+                (is_empty, rewrites, frames, pending.last_sequence)
+            };
+            let result = match (is_empty, rewrites) {
+                (true, _) => file.clear().await,
+                (false, true) => file.rewrite(frames).await,
+                (false, false) => file.append(frames).await,
+            };
+            if let (Err(error), false) = (&result, is_failing) {
+                tracing::error!(%error, "cannot write the audit buffer; a restart would lose its entries");
+            }
+            is_failing = result.is_err();
+            self.written.send_replace(last_sequence);
+        }
+    }
+
+    /// Commits the pending entries, and retries until every group has accepted its own.
+    async fn flush_entries(&self) {
+        loop {
+            while self.pending.lock().entries.is_empty() {
+                self.wake_flusher.notified().await;
+            }
+            sleep(FLUSH_INTERVAL).await;
+            while self.flush_once().await {}
+        }
+    }
+
+    /// Commits one batch to each group. Returns true if a full batch was committed.
+    async fn flush_once(&self) -> bool {
+        let groups = self.store.groups();
+        let mut batches: BTreeMap<u32, (Transaction, Vec<u64>)> = BTreeMap::new();
+        for (sequence, entry) in &self.pending.lock().entries {
+            // The control group takes the entries of a cell that no longer exists.
+            let group = match groups.contains(&entry.group) {
+                true => entry.group,
+                false => CONTROL_GROUP,
+            };
+            let (transaction, sequences) = batches.entry(group).or_default();
+            if sequences.len() < BATCH_MAX {
+                transaction.put(entry);
+                sequences.push(*sequence);
+            }
+        }
+        let commits = batches.into_iter();
+        let commits = commits.map(|(group, batch)| self.commit(group, batch));
+        join_all(commits).await.contains(&BATCH_MAX)
+    }
+
+    /// Commits a batch, and returns the number of entries that left the queue.
+    async fn commit(&self, group: u32, (transaction, sequences): (Transaction, Vec<u64>)) -> usize {
+        let result = timeout(COMMIT_TIMEOUT, self.store.commit(group, transaction)).await;
+        if !matches!(result, Ok(Ok(_))) {
+            return 0;
+        }
+        let mut pending = self.pending.lock();
+        for sequence in &sequences {
+            pending.remove(*sequence);
+        }
+        self.wake_writer.notify_one();
+        sequences.len()
+    }
+
+    /// Periodically records how many refusals were over the limit.
+    async fn summarize_refusals(&self) {
+        loop {
+            sleep(SUMMARY_INTERVAL).await;
+            let count = std::mem::take(&mut *self.suppressed.lock());
+            if count > 0 {
+                self.enqueue(&AuditEvent {
+                    principal: "system".to_owned(),
+                    action: SUMMARY_ACTION.to_owned(),
+                    refusal: Some(ErrorReason::RateLimited),
+                    details: vec![("count".to_owned(), count.to_string())],
+                    ..AuditEvent::default()
+                });
+            }
+        }
+    }
+}
