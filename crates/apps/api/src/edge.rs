@@ -6,7 +6,9 @@
 
 mod agent;
 mod agent_fan_in;
+mod agent_identity;
 mod agent_stream;
+mod audited;
 mod calls;
 mod cluster;
 mod customer;
@@ -28,12 +30,15 @@ use ports::{ClusterAdmin, ClusterInfo, LeaderClient, NodeAdmin};
 use requests::methods::{Handlers, MethodTable};
 use requests::metrics::RpcMetrics;
 
+pub use audited::CallAudit;
 pub use cluster::check_routing_config_offline;
 pub use registry::StreamRegistry;
 pub(crate) use stream::Responses;
 
 /// The dependencies of an `Edge`.
 pub struct EdgeDeps {
+    /// Records the calls to audited RPCs.
+    pub audit: CallAudit,
     /// Forwards requests to the leader of each Raft group.
     pub leader_client: Arc<dyn LeaderClient>,
     /// Provides the cluster information that clients receive, such as endpoints.

@@ -21,5 +21,5 @@ mod metrics_test;
 pub mod server;
 mod shifts;
 
-pub use edge::{Edge, EdgeDeps, StreamRegistry};
+pub use edge::{CallAudit, Edge, EdgeDeps, StreamRegistry};
 pub use server::{AccessControl, RoutesError, routes};

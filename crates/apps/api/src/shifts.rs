@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cell_handlers::StaffScope;
 use proto_api::v1::{ListShiftsRequest, ListShiftsResponse, ShiftView};
 use requests::limits;
 use router::parse_hours;
@@ -51,12 +52,16 @@ pub(crate) fn warnings(config: &RoutingConfig, now_ms: u64) -> Vec<String> {
 pub(crate) fn shifts(
     of: &VersionedRoutingConfig,
     request: &ListShiftsRequest,
+    scope: &StaffScope,
 ) -> ListShiftsResponse {
     let roster = router::roster(&of.config);
     let mut listed = of.config.agents.iter().filter(|(name, profile)| {
         let is_planned = profile.shift.is_some() || profile.pool == Pool::Reserve;
         let matches_site = request.site.is_empty() || profile.site.as_str() == request.site;
-        is_planned && matches_site && name.as_str() > request.page_token.as_str()
+        is_planned
+            && matches_site
+            && name.as_str() > request.page_token.as_str()
+            && scope.covers_agent(Some(&*of.config), name.as_str())
     });
     let size = limits::AGENTS_PAGE.size(request.page_size);
     let page = listed.by_ref().take(size);
@@ -193,7 +198,7 @@ mod tests {
                 page_size,
                 ..ListShiftsRequest::default()
             };
-            shifts(&config, &request)
+            shifts(&config, &request, &StaffScope::default())
         };
         let (evening, morning) = (at(20, 0), at(8, 1));
         let shown = evening.shifts;

@@ -17,7 +17,7 @@ use crate::error::{self, CliError, Exit};
 use crate::json;
 use crate::prefix::{self, ResolveMode};
 use crate::table::{format_clock, format_number, new_table, or_dash, render_table};
-use crate::terminal::{Terminal, current_user};
+use crate::terminal::Terminal;
 
 pub async fn run(args: AgentArgs, terminal: Terminal) -> Result<Exit, CliError> {
     match args.command {
@@ -114,7 +114,7 @@ async fn set_status(args: AgentSetArgs, terminal: Terminal) -> Result<Exit, CliE
     terminal.confirm(&format!("Set agent {agent} to {status_label}?"), args.yes)?;
     let request = api::SetAgentStatusRequest {
         agent: agent.clone(),
-        supervisor: current_user(),
+        supervisor: String::new(),
         reason: args.reason.unwrap_or_else(|| status.reason.clone()),
         status: Some(status),
         request_id: args.idempotency.request_id,
@@ -134,7 +134,7 @@ async fn sign_out(args: AgentSignOutArgs, terminal: Terminal) -> Result<Exit, Cl
     terminal.confirm(&question, args.yes)?;
     let request = api::SignOutAgentRequest {
         agent: agent.clone(),
-        supervisor: current_user(),
+        supervisor: String::new(),
         reason: args.reason,
         request_id: args.idempotency.request_id,
     };
@@ -156,7 +156,7 @@ async fn move_agent(args: AgentMoveArgs, terminal: Terminal) -> Result<Exit, Cli
     terminal.confirm(&format!("Move agent {agent} {destination}?"), args.yes)?;
     let request = api::ReassignAgentRequest {
         agent: agent.clone(),
-        supervisor: current_user(),
+        supervisor: String::new(),
         reason: args.reason,
         team: args.to.team.unwrap_or_default(),
         pool: args.to.pool.unwrap_or_default(),

@@ -162,6 +162,8 @@ pub enum Command {
     ///
     /// Each conversation counts toward the UTC day on which it ended.
     Report(HistoricalReportArgs),
+    /// Show or export the audit log: who signed in, and who changed or read what.
+    Audit(crate::audit::AuditArgs),
     /// Collect diagnostics from the whole cluster into one file.
     ///
     /// The bundle contains the cluster status, the routing configuration, and each node's

@@ -12,7 +12,7 @@ use crate::error::{CliError, Exit};
 use crate::json;
 use crate::output::sanitize;
 use crate::table::{format_duration, format_number, new_table, or_dash, render_table};
-use crate::terminal::{Terminal, current_user};
+use crate::terminal::Terminal;
 
 pub async fn run(args: CellArgs, terminal: Terminal) -> Result<Exit, CliError> {
     match args.command {
@@ -29,7 +29,7 @@ pub async fn run(args: CellArgs, terminal: Terminal) -> Result<Exit, CliError> {
             let request = api::AbandonCellRequest {
                 request_id: idempotency.request_id,
                 cell,
-                requested_by: current_user(),
+                requested_by: String::new(),
             };
             abandon(&CliConnection::from_args(&conn)?, request).await
         }
@@ -49,7 +49,7 @@ pub async fn run(args: CellArgs, terminal: Terminal) -> Result<Exit, CliError> {
             let request = api::SkipEntryRequest {
                 cell,
                 index,
-                requested_by: current_user(),
+                requested_by: String::new(),
                 reason,
             };
             skip(&conn, request).await

@@ -13,7 +13,7 @@ use crate::args::{DrainArgs, ResumeArgs};
 use crate::connection::CliConnection;
 use crate::error::{CliError, Exit};
 use crate::table::pluralize;
-use crate::terminal::{Terminal, current_user};
+use crate::terminal::Terminal;
 
 /// The interval between status polls during a drain.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -78,7 +78,7 @@ pub async fn drain(
         target: Some(scope.target(name)),
         reason: args.reason,
         spread_ms: u64::try_from(spread.as_millis()).unwrap_or(u64::MAX),
-        requested_by: current_user(),
+        requested_by: String::new(),
     };
     let started = Instant::now();
     let operator = conn.client.operator();
@@ -121,7 +121,7 @@ pub async fn resume(scope: DrainScope, args: ResumeArgs) -> Result<Exit, CliErro
     let request = api::ResumeRequest {
         request_id: args.idempotency.request_id,
         target: Some(scope.target(&args.name)),
-        requested_by: current_user(),
+        requested_by: String::new(),
     };
     conn.client.operator().resume(request).await?;
     let (word, name) = (scope.as_str(), &args.name);

@@ -18,7 +18,7 @@ use crate::args::{AddrArgs, DrillArgs, DrillCommand, DrillEndArgs, DrillSiteArgs
 use crate::connection::{CliConnection, Target};
 use crate::error::{CliError, Exit};
 use crate::local::ShutdownSignals;
-use crate::terminal::{Terminal, current_user};
+use crate::terminal::Terminal;
 use probe::Probes;
 use record::{DrillHistory, DrillRecord, DrillSnapshot, SiteFootprint};
 
@@ -54,7 +54,7 @@ async fn run_end_drill(args: DrillEndArgs) -> Result<Exit, CliError> {
 async fn end_drill(client: &Client, site: &str) -> Result<(), CliError> {
     let request = api::EndDrillRequest {
         site: site.to_owned(),
-        requested_by: current_user(),
+        requested_by: String::new(),
     };
     client.operator().end_drill(request).await?;
     Ok(())
@@ -151,7 +151,7 @@ async fn run_site_drill(args: DrillSiteArgs, terminal: Terminal) -> Result<Exit,
     let request = api::StartDrillRequest {
         site: site.clone(),
         duration_ms: u64::try_from(args.duration.as_millis()).unwrap_or(u64::MAX),
-        requested_by: current_user(),
+        requested_by: String::new(),
     };
     let signals = ShutdownSignals::listen()?;
     if let Err(error) = via_others.operator().start_drill(request).await {

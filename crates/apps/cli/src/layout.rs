@@ -13,7 +13,7 @@ use crate::connection::CliConnection;
 use crate::error::{CliError, Exit};
 use crate::json;
 use crate::table::{format_duration, new_table, render_table};
-use crate::terminal::{Terminal, current_user};
+use crate::terminal::Terminal;
 
 /// The interval between polls while voters are moving.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -142,7 +142,7 @@ async fn stage(conn: &CliConnection, change: Change, request_id: String) -> Resu
     let request = api::StageLayoutRequest {
         request_id,
         change: Some(change),
-        requested_by: current_user(),
+        requested_by: String::new(),
     };
     conn.client.operator().stage_layout(request).await?;
     show(conn).await
@@ -158,7 +158,7 @@ async fn apply(args: LayoutApplyArgs, terminal: Terminal) -> Result<Exit, CliErr
     let request = api::ApplyLayoutRequest {
         request_id: args.operation.idempotency.request_id,
         version: args.version,
-        requested_by: current_user(),
+        requested_by: String::new(),
     };
     conn.client.operator().apply_layout(request).await?;
     eprintln!(

@@ -13,7 +13,6 @@ use crate::connection::CliConnection;
 use crate::error::{CliError, Exit};
 use crate::json;
 use crate::table::format_duration;
-use crate::terminal::current_user;
 
 pub async fn run(args: LogArgs) -> Result<Exit, CliError> {
     let LogCommand::Level {
@@ -50,7 +49,7 @@ async fn set(
         node: resolve_node(conn, node).await?,
         filter,
         duration_ms: u64::try_from(duration.as_millis()).unwrap_or(u64::MAX),
-        requested_by: current_user(),
+        requested_by: String::new(),
     };
     let response = conn.client.operator().set_log_level(request).await?;
     match conn.output {
@@ -92,7 +91,7 @@ fn describe_filter(level: &api::LogLevelView) -> String {
 pub async fn reload(conn: &CliConnection, node: Option<String>) -> Result<Exit, CliError> {
     let request = api::ReloadConfigRequest {
         node: resolve_node(conn, node).await?,
-        requested_by: current_user(),
+        requested_by: String::new(),
     };
     let response = conn.client.operator().reload_config(request).await?;
     if conn.output == OutputFormat::Json {

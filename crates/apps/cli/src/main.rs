@@ -11,6 +11,7 @@ mod agent;
 mod api_key;
 mod archive;
 mod args;
+mod audit;
 mod cell;
 mod connection;
 mod contexts;
@@ -184,6 +185,7 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
         Command::Webhook(args) => webhook::run(args, terminal).await,
         Command::Event(args) => event::run(args).await,
         Command::Log(args) => log::run(args).await,
+        Command::Audit(args) => crate::audit::run(args).await,
         Command::Report(args) => report::run(args).await,
         Command::SupportBundle(args) => support_bundle::run(args).await,
         Command::Key(args) => match args.command {

@@ -15,7 +15,7 @@ use crate::drain::{self, DrainScope};
 use crate::error::{CliError, Exit};
 use crate::json;
 use crate::table::{format_duration, new_table, or_dash, render_table};
-use crate::terminal::{Terminal, current_user};
+use crate::terminal::Terminal;
 
 /// The interval between status polls during a removal.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -113,7 +113,7 @@ async fn remove_node(
         request_id: args.operation.idempotency.request_id,
         node: node.clone(),
         successor: replacement,
-        requested_by: current_user(),
+        requested_by: String::new(),
     };
     let started = Instant::now();
     let leaving = conn.client.operator().remove_node(request).await?;

@@ -16,7 +16,7 @@ use crate::table::{
     format_ago, format_clock, format_duration, format_percent, format_ratio, new_table, pluralize,
     render_table,
 };
-use crate::terminal::{Terminal, current_user};
+use crate::terminal::Terminal;
 
 pub async fn run(args: QueueArgs, terminal: Terminal) -> Result<Exit, CliError> {
     match args.command {
@@ -48,7 +48,7 @@ async fn pause(args: QueueActionArgs, terminal: Terminal) -> Result<Exit, CliErr
     )?;
     let request = api::PauseQueueRequest {
         queue: queue.clone(),
-        supervisor: current_user(),
+        supervisor: String::new(),
         reason: args.reason,
         request_id: args.idempotency.request_id,
     };
@@ -65,7 +65,7 @@ async fn resume(args: QueueActionArgs, terminal: Terminal) -> Result<Exit, CliEr
     terminal.confirm(&format!("Resume queue {queue}?"), args.yes)?;
     let request = api::ResumeQueueRequest {
         queue: queue.clone(),
-        supervisor: current_user(),
+        supervisor: String::new(),
         reason: args.reason,
         request_id: args.idempotency.request_id,
     };

@@ -19,7 +19,7 @@ use crate::args::{ConnectionArgs, OutputFormat, RoutingCommand, RoutingConfigArg
 use crate::connection::{CliConnection, connect_without_retries};
 use crate::error::{CliError, Exit};
 use crate::json;
-use crate::terminal::{Terminal, current_user};
+use crate::terminal::Terminal;
 
 pub async fn run(args: RoutingConfigArgs, terminal: Terminal) -> Result<Exit, CliError> {
     match args.command {
@@ -190,7 +190,7 @@ async fn apply(
         toml,
         expected_version,
         dry_run: options.dry_run,
-        requested_by: current_user(),
+        requested_by: String::new(),
         request_id: options.request_id,
     };
     let applied = operator.apply_routing_config(request).await;

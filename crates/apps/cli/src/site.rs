@@ -16,7 +16,7 @@ use crate::error::{CliError, Exit};
 use crate::json;
 use crate::node::wait_until_removed;
 use crate::status;
-use crate::terminal::{Terminal, current_user};
+use crate::terminal::Terminal;
 
 pub async fn run(args: SitesArgs, terminal: Terminal) -> Result<Exit, CliError> {
     match args.command {
@@ -52,7 +52,7 @@ async fn replace(args: SiteReplaceArgs, terminal: Terminal) -> Result<Exit, CliE
         request_id: args.operation.idempotency.request_id,
         site: site.clone(),
         successor: replacement.clone(),
-        requested_by: current_user(),
+        requested_by: String::new(),
     };
     let started = Instant::now();
     let replaced = operator.replace_site(request).await?;

@@ -15,7 +15,7 @@ use crate::connection::CliConnection;
 use crate::error::{CliError, Exit};
 use crate::json;
 use crate::table::{new_table, or_dash, render_table};
-use crate::terminal::{Terminal, current_user};
+use crate::terminal::Terminal;
 
 /// The maximum number of customers listed when a message ID is ambiguous.
 const MAX_CUSTOMERS_SHOWN: usize = 5;
@@ -60,7 +60,7 @@ async fn drop_message(args: SpoolDropArgs, terminal: Terminal) -> Result<Exit, C
             message_id: args.message.clone(),
             account: account.clone(),
             customer: customer.clone(),
-            requested_by: current_user(),
+            requested_by: String::new(),
         };
         let dropped = conn.client.operator().drop_spooled_message(request).await?;
         match conn.output {

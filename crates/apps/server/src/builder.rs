@@ -358,6 +358,7 @@ fn build_cells(
         interrupted_after_ms: forward::millis(control.profile.election_max()),
         options: storage.group_options.clone(),
         hook: deps.hook.clone(),
+        audit: Arc::default(),
         calendar: calendar.clone(),
         archive: NodeArchive {
             env: env.clone(),
@@ -468,6 +469,7 @@ async fn serve_clients(
     features: &Services,
 ) -> Result<ClientServices, NodeError> {
     let (cells, forwarder) = (services.cells.clone(), services.forwarder.clone());
+    cells.set_audit_log(&features.audit);
     let known = (control.state.clone(), control.routing_config.clone());
     let quorum_probe = control.quorum_probe(&cells);
     let local_site = (
@@ -488,6 +490,7 @@ async fn serve_clients(
     });
     let rpc = Arc::new(RpcMetrics::new(features.methods.schemas()));
     let edge = Edge::new(EdgeDeps {
+        audit: api::CallAudit::new(features.audit.clone(), features.methods.schemas()),
         leader_client: Arc::new(services.spool.clone()),
         cluster: cluster.clone(),
         cluster_admin: aggregator.clone(),

@@ -49,9 +49,25 @@ pub struct AuditEvent {
     pub details: Vec<(String, String)>,
 }
 
-/// Records actions that do not write to a Raft log themselves, such as sign-ins and reads.
+impl AuditEvent {
+    /// Returns the action for a gRPC path, such as `AuthService.SignIn`.
+    pub fn action_of(path: &str) -> String {
+        let name = path.rsplit('.').next().unwrap_or(path);
+        name.replace('/', ".")
+    }
+}
+
+/// Records who did what.
 #[async_trait::async_trait]
 pub trait AuditLog: Send + Sync + 'static {
     /// Stores the event on this node's disk. It is committed later, so this needs no quorum.
+    ///
+    /// The first poll queues the event, so dropping the future after that does not lose it.
     async fn record(&self, event: AuditEvent);
+
+    /// Encodes the event for `ForwardCall.attached_txn`, so that it commits together with the
+    /// call's change. By default, nothing is attached.
+    fn attachment(&self, _event: &AuditEvent) -> Vec<u8> {
+        Vec::new()
+    }
 }

@@ -34,6 +34,7 @@ use super::LeaderHandler;
 use super::actions::{CompletedAction, InFlightActions};
 use super::customer::end_refusal;
 use super::session_view::{AgentResponses, AgentSessionView, SessionEnded, SnapshotSection};
+use super::staff_access::{check_note_author, missing};
 use super::stream_driver::{Outbox, StreamDriver, StreamHandler};
 use crate::convert::{self, AgentIdentity, StateAt};
 
@@ -81,6 +82,7 @@ pub async fn open(
     leader: &LeaderHandler,
     hello: &LogInRequest,
     (site, edge): (&str, NodeId),
+    acts_as_self: bool,
 ) -> Result<OpenedStream, Refusal> {
     let agent = convert::agent_name(&hello.agent)?;
     let logged_in = log_in(leader, hello, site).await?;
@@ -93,7 +95,12 @@ pub async fn open(
     let identity = AgentIdentity { agent, session };
     let view = leader.handle.view();
     let remote_cells = view.with(|cell, _| cell.state().cells_reserving(&identity.agent));
-    let handler = AgentSessionStream::new(leader, (identity, edge), session_view, subscription);
+    let handler = AgentSessionStream::new(
+        leader,
+        (identity, edge, acts_as_self),
+        session_view,
+        subscription,
+    );
     let welcome = work_message(Response::Welcome(AgentSessionWelcome {
         session: logged_in.session,
         resumed: logged_in.resumed,
@@ -116,6 +123,7 @@ pub(super) fn open_remote(
     leader: &LeaderHandler,
     asked: &RemoteAgentSessionRequest,
     edge: NodeId,
+    acts_as_self: bool,
 ) -> Result<OpenedStream, Refusal> {
     let agent = convert::agent_name(&asked.agent)?;
     let subscription = leader.handle.subscribe_remote_agent(&agent);
@@ -125,7 +133,12 @@ pub(super) fn open_remote(
         agent,
         session: Session(asked.session),
     };
-    let handler = AgentSessionStream::new(leader, (identity, edge), session_view, subscription);
+    let handler = AgentSessionStream::new(
+        leader,
+        (identity, edge, acts_as_self),
+        session_view,
+        subscription,
+    );
     if handler.snapshot.is_empty() && !asked.expected {
         let all = [
             work_message(Response::SnapshotComplete(SnapshotComplete::default())),
@@ -142,6 +155,8 @@ pub(super) fn open_remote(
 struct AgentSessionStream {
     identity: AgentIdentity,
     edge: NodeId,
+    /// True if the caller is the agent, and not an admin or a program that acts for them.
+    acts_as_self: bool,
     session_view: AgentSessionView,
     leader: LeaderHandler,
     /// The parts of the initial snapshot (assigned conversations and offers) that are still to be
@@ -302,7 +317,7 @@ impl AgentSessionStream {
     /// listing the agent's current work ensures that no event is missed.
     fn new(
         leader: &LeaderHandler,
-        (identity, edge): (AgentIdentity, NodeId),
+        (identity, edge, acts_as_self): (AgentIdentity, NodeId, bool),
         session_view: AgentSessionView,
         subscription: AgentSubscription,
     ) -> Self {
@@ -313,6 +328,7 @@ impl AgentSessionStream {
         Self {
             identity,
             edge,
+            acts_as_self,
             session_view,
             leader: leader.clone(),
             snapshot: sections.into_iter().flatten().collect(),
@@ -332,6 +348,18 @@ impl AgentSessionStream {
         marked.map_err(|error| action_error(&error))
     }
 
+    /// Refuses a note on a conversation in which the caller takes no part.
+    fn check_note(&self, request: &Request) -> Result<(), Refusal> {
+        let (Request::Note(note), true) = (request, self.acts_as_self) else {
+            return Ok(());
+        };
+        let id = validate::conversation(&note.conversation_id)?;
+        let view = self.leader.handle.view();
+        let found = view.with(|cell, _| cell.conversation(id).cloned());
+        let found = found.ok_or_else(|| missing(id))?;
+        check_note_author(self.identity.agent.as_str(), &found)
+    }
+
     fn start_action(
         &mut self,
         request: Request,
@@ -340,7 +368,8 @@ impl AgentSessionStream {
     ) {
         let (leader, agent) = (&self.leader, &self.identity.agent);
         let present = || current_status(&leader.handle, agent);
-        let command = convert::action(&request, &self.identity, present);
+        let allowed = self.check_note(&request);
+        let command = allowed.and_then(|()| convert::action(&request, &self.identity, present));
         match command.and_then(|command| check_transfer_hours(leader, &request, command)) {
             Ok(Some(mut command)) => {
                 // The event that ends the session may arrive before the result of the logout.

@@ -21,20 +21,33 @@ use types::routing_config::CustomerAttribute;
 use super::LeaderHandler;
 use super::page_token::{PageCursor, limit_page_bytes};
 use crate::convert;
+use crate::lists::scope_of;
+use crate::staff_scope::StaffScope;
 
 /// Declares the archive reads, which the edge sends to every cell.
 pub(super) fn declare(handlers: &mut Handlers<LeaderHandler>) {
-    handlers
-        .add::<SearchArchiveRequest>(|leader, request, _| Box::pin(leader.search_archive(request)));
-    handlers.add::<GetReportRequest>(|leader, request, _| Box::pin(leader.report(request)));
+    handlers.add::<SearchArchiveRequest>(|leader, request, call| {
+        Box::pin(leader.search_archive(request, scope_of(call)))
+    });
+    handlers.add::<GetReportRequest>(|leader, request, call| {
+        Box::pin(async move {
+            leader.authorize_report(&scope_of(call), request)?;
+            leader.report(request).await
+        })
+    });
 }
 
 impl LeaderHandler {
     pub(super) async fn search_archive(
         &self,
         request: &SearchArchiveRequest,
+        scope: StaffScope,
     ) -> Result<SearchArchiveResponse, Refusal> {
-        let wanted = |found: &Conversation| request.include_synthetic || !found.synthetic;
+        let config = self.adopted_config();
+        let wanted = |found: &Conversation| {
+            (request.include_synthetic || !found.synthetic)
+                && scope.covers(config.as_deref(), found)
+        };
         self.list_ended(query(request)?, wanted).await
     }
 

@@ -29,6 +29,8 @@ mod record_calls;
 mod remote_staffing;
 mod routing_hook;
 mod session_view;
+mod staff_access;
+mod staff_scope;
 mod stats_source;
 mod stream_driver;
 mod transcript;
@@ -62,6 +64,8 @@ pub use opening_hours::refusal_if_closed;
 pub use page_token::PageCursor;
 pub(crate) use queue_position::QueuePositions;
 pub use queue_position::{EWT_PREDICTIONS, EwtAccuracy};
+pub use staff_access::{AuditLogSlot, acts_as_self};
+pub use staff_scope::StaffScope;
 pub use stats_source::{LocalStats, StatsSource};
 
 /// The unary methods that run on a cell's leader.
@@ -91,6 +95,7 @@ pub struct LeaderHandler {
     hours: Arc<ConfigCache<OpeningHours>>,
     classifier: Arc<ConfigCache<SharedClassifier>>,
     hook: Option<Arc<dyn IntakeHook>>,
+    audit: Option<AuditLogSlot>,
     /// The clock used to evaluate opening hours.
     calendar: Arc<dyn WallClock>,
     /// The transaction of the call that is being handled.
@@ -106,6 +111,7 @@ impl LeaderHandler {
             calendar: handle.env().clock.clone(),
             handle,
             peers: None,
+            audit: None,
             positions: Arc::default(),
             hours: Arc::default(),
             classifier: Arc::default(),
@@ -193,6 +199,7 @@ impl LeaderClient for LeaderHandler {
             requested => Duration::from_millis(requested).min(limits::UNARY_DEADLINE),
         };
         let answering = async {
+            self.authorize_staff_call(&call).await?;
             let with_attachment;
             let mut leader = self;
             if !call.attached_txn.is_empty() {
@@ -218,6 +225,7 @@ impl LeaderClient for LeaderHandler {
             return Err(internal("the stream was delivered to the wrong cell"));
         }
         let edge = NodeId(first.edge);
+        let is_self = acts_as_self(first.principal.as_deref());
         match first.request {
             Some(forward_stream_request::Request::Conversation(attach)) => match attach.request {
                 Some(stream_conversation_request::Request::Start(begin)) => {
@@ -229,14 +237,14 @@ impl LeaderClient for LeaderHandler {
             },
             Some(forward_stream_request::Request::AgentSession(work)) => match work.request {
                 Some(agent_session_request::Request::Hello(hello)) => {
-                    agent_session::open(self, &hello, (&first.site, edge)).await
+                    agent_session::open(self, &hello, (&first.site, edge), is_self).await
                 }
                 _ => Err(stream_protocol(
                     "the first message on this stream must be `hello`",
                 )),
             },
             Some(forward_stream_request::Request::RemoteAgent(guest)) => {
-                agent_session::open_remote(self, &guest, edge)
+                agent_session::open_remote(self, &guest, edge, is_self)
             }
             None => Err(internal("the forwarded stream has no first message")),
         }
@@ -263,6 +271,8 @@ mod queue_position_test;
 mod remote_staffing_test;
 #[cfg(test)]
 mod search_test;
+#[cfg(test)]
+mod staff_access_test;
 #[cfg(test)]
 mod supervisor_test;
 #[cfg(test)]

@@ -12,38 +12,74 @@ use acd::refusal::Refusal as Domain;
 use mutants::mutant;
 use ports::{ArchiveCursor, ArchiveFilter, ArchiveQuery};
 use proto_api::v1::*;
+use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{acd_refusal as refused_by_domain, action_error, field_invalid};
 use requests::methods::{Handlers, Target};
 use requests::{limits, validate};
 use types::ids::{AgentId, ConversationId, LogIndex, QueueId};
+use types::routing_config::RoutingConfig;
 
 use super::LeaderHandler;
 use super::page_token::{PageCursor, limit_page_bytes};
 use crate::convert::{self, StateAt};
+use crate::staff_access::handles;
+use crate::staff_scope::StaffScope;
 
 /// Declares the reads. The edge sends those without a route to several cells and merges the results.
 pub(super) fn declare(handlers: &mut Handlers<LeaderHandler>) {
-    handlers.add::<ListQueuesRequest>(|leader, _, _| Box::pin(leader.list_queues()));
-    handlers.add::<GetQueueRequest>(|leader, request, _| Box::pin(leader.get_queue(request)));
-    handlers.add::<ListAgentsRequest>(|leader, request, _| Box::pin(leader.list_agents(request)));
-    handlers.add::<GetAgentRequest>(|leader, request, _| Box::pin(leader.get_agent(request)));
-    handlers.add::<ListConversationsRequest>(|leader, request, _| {
-        Box::pin(leader.list_conversations(request))
+    handlers.add::<ListQueuesRequest>(|leader, _, call| {
+        Box::pin(async move {
+            let (scope, mut found) = (scope_of(call), leader.list_queues().await?);
+            found.queues.retain(|row| scope.covers_queue(&row.queue));
+            Ok(found)
+        })
     });
-    handlers
-        .add::<ExplainAgentRequest>(|leader, request, _| Box::pin(leader.explain_agent(request)));
+    handlers.add::<GetQueueRequest>(|leader, request, call| {
+        Box::pin(async move {
+            let scope = scope_of(call);
+            StaffScope::require(scope.covers_queue(&request.queue), "this queue")?;
+            let mut found = leader.get_queue(request).await?;
+            leader.retain_covered(&scope, &mut found.waiting);
+            Ok(found)
+        })
+    });
+    handlers.add::<ListAgentsRequest>(|leader, request, call| {
+        Box::pin(leader.list_agents(request, scope_of(call)))
+    });
+    handlers.add::<GetAgentRequest>(|leader, request, call| {
+        Box::pin(async move {
+            let mut found = leader.get_agent(request).await?;
+            leader.retain_covered(&scope_of(call), &mut found.conversations);
+            Ok(found)
+        })
+    });
+    handlers.add::<ListConversationsRequest>(|leader, request, call| {
+        Box::pin(leader.list_conversations(request, scope_of(call)))
+    });
+    handlers.add::<ExplainAgentRequest>(|leader, request, call| {
+        Box::pin(async move {
+            let mut found = leader.explain_agent(request).await?;
+            leader.filter_explanation(&scope_of(call), &mut found);
+            Ok(found)
+        })
+    });
     handlers.routed::<GetConversationRequest>(
         |request| Target::conversation(&request.conversation_id),
-        |leader, request, _| Box::pin(leader.get_conversation(request)),
+        |leader, request, call| Box::pin(leader.get_conversation(request, call)),
     );
     handlers.routed::<ExplainConversationRequest>(
         |request| Target::conversation(&request.conversation_id),
-        |leader, request, _| Box::pin(leader.explain_conversation(request)),
+        |leader, request, call| Box::pin(leader.explain_conversation(request, call)),
     );
     handlers.routed::<ListEarlierConversationsRequest>(
         |request| Target::conversation(&request.conversation_id),
-        |leader, request, _| Box::pin(leader.list_earlier(request)),
+        |leader, request, call| Box::pin(leader.list_earlier(request, call)),
     );
+}
+
+/// Returns the limits of a call's caller.
+pub(super) fn scope_of(call: &ForwardCall) -> StaffScope {
+    StaffScope::of(call.principal.as_deref())
 }
 
 impl LeaderHandler {
@@ -115,16 +151,19 @@ impl LeaderHandler {
     pub(super) async fn list_agents(
         &self,
         request: &ListAgentsRequest,
+        scope: StaffScope,
     ) -> Result<ListAgentsResponse, Refusal> {
         let size = limits::AGENTS_PAGE.size(request.page_size);
         self.read_linearizable(|state| {
+            let config = state.routing_config().map(Arc::as_ref);
             let mut agents = state
                 .agents()
                 .filter(|agent| !agent.retired || agent.session.is_some())
                 .filter(|agent| {
                     request.site.is_empty() || agent.profile.site.as_str() == request.site
                 })
-                .filter(|agent| agent.name.as_str() > request.page_token.as_str());
+                .filter(|agent| agent.name.as_str() > request.page_token.as_str())
+                .filter(|agent| scope.covers_agent(config, agent.name.as_str()));
             let page: Vec<_> = agents.by_ref().take(size).collect();
             let more = agents.next().is_some();
             let last = page.last().filter(|_| more);
@@ -172,8 +211,9 @@ impl LeaderHandler {
     pub(super) async fn list_conversations(
         &self,
         request: &ListConversationsRequest,
+        scope: StaffScope,
     ) -> Result<ListConversationsResponse, Refusal> {
-        let criteria = ConversationFilter::from_request(request)?;
+        let criteria = ConversationFilter::from_request(request, scope, self.adopted_config())?;
         if matches!(
             criteria.state,
             ConversationState::Closed | ConversationState::Abandoned
@@ -237,9 +277,11 @@ impl LeaderHandler {
     pub(super) async fn get_conversation(
         &self,
         request: &GetConversationRequest,
+        call: &ForwardCall,
     ) -> Result<GetConversationResponse, Refusal> {
         let id = validate::conversation(&request.conversation_id)?;
         let found = self.find(id).await?;
+        self.authorize_staff_read(call, &found).await?;
         let (receipts, names) = (found.routing_decisions.iter(), &|cell| self.cell_name(cell));
         Ok(GetConversationResponse {
             conversation: Some(self.summary(&found)),
@@ -273,9 +315,11 @@ impl LeaderHandler {
     pub(super) async fn explain_conversation(
         &self,
         request: &ExplainConversationRequest,
+        call: &ForwardCall,
     ) -> Result<ExplainConversationResponse, Refusal> {
         let id = validate::conversation(&request.conversation_id)?;
         let found = self.find(id).await?;
+        self.authorize_staff_read(call, &found).await?;
         let names = &|cell| self.cell_name(cell);
         let mut explained =
             self.read_local(|state| convert::explain_conversation(state, &found, names));
@@ -304,20 +348,28 @@ impl LeaderHandler {
     pub(super) async fn list_earlier(
         &self,
         request: &ListEarlierConversationsRequest,
+        call: &ForwardCall,
     ) -> Result<ListEarlierConversationsResponse, Refusal> {
         let id = validate::conversation(&request.conversation_id)?;
         let size = limits::EARLIER_PAGE.size(request.page_size);
+        let found = self.find(id).await?;
+        self.authorize_staff_read(call, &found).await?;
         let earlier = self
             .handle
             .predecessors(id, size, |found| self.summary(found));
-        Ok(ListEarlierConversationsResponse {
-            conversations: earlier.await.map_err(|error| action_error(&error))?,
-        })
+        let mut conversations = earlier.await.map_err(|error| action_error(&error))?;
+        let caller = call.principal.as_deref();
+        if !caller.is_some_and(|caller| handles(caller, &found)) {
+            self.retain_covered(&scope_of(call), &mut conversations);
+        }
+        Ok(ListEarlierConversationsResponse { conversations })
     }
 }
 
 /// The filters and page bounds of a conversation listing.
 struct ConversationFilter {
+    scope: StaffScope,
+    config: Option<Arc<RoutingConfig>>,
     queue: Option<QueueId>,
     agent: Option<AgentId>,
     state: ConversationState,
@@ -328,7 +380,11 @@ struct ConversationFilter {
 }
 
 impl ConversationFilter {
-    fn from_request(request: &ListConversationsRequest) -> Result<Self, Refusal> {
+    fn from_request(
+        request: &ListConversationsRequest,
+        scope: StaffScope,
+        config: Option<Arc<RoutingConfig>>,
+    ) -> Result<Self, Refusal> {
         let queue = if request.queue.is_empty() {
             None
         } else {
@@ -340,6 +396,8 @@ impl ConversationFilter {
             Some(convert::agent_name(&request.agent)?)
         };
         Ok(Self {
+            scope,
+            config,
             queue,
             agent,
             state: request.state(),
@@ -377,6 +435,7 @@ impl ConversationFilter {
             criteria => state == criteria,
         };
         state_fits
+            && self.scope.covers(self.config.as_deref(), found)
             && self
                 .queue
                 .as_ref()

@@ -54,13 +54,7 @@ impl LeaderHandler {
     ) -> Result<SupervisorServiceGetTranscriptResponse, Refusal> {
         let id = validate::conversation(&request.conversation_id)?;
         let found = self.find(id).await?;
-        if call.principal.as_ref().map(|principal| principal.role())
-            != Some(proto_api::v1::Role::Admin)
-        {
-            return Err(requests::errors::permission_denied(
-                "this credential cannot read the conversation",
-            ));
-        }
+        self.authorize_staff_read(call, &found).await?;
         let (items, has_more) = self.page(&found, request.after_sequence, request.page_size)?;
         let mut speakers = AuthorCache::for_conversation(&found);
         let notes = convert::notes_within(&found, request.after_note, limits::NOTES_PAGE_BYTES);

@@ -103,6 +103,8 @@ pub struct CellHostDeps {
     /// The external intake hook, which can override the routing configuration for new
     /// conversations.
     pub hook: Option<Arc<IntakeHookClient>>,
+    /// The audit log, in which leaders record staff reads.
+    pub audit: cell_handlers::AuditLogSlot,
     /// The clock used for business hours and shifts.
     pub calendar: CalendarClock,
     /// Canceled when the node shuts down.
@@ -139,6 +141,11 @@ impl LocalCell {
 }
 
 impl CellHost {
+    /// Provides the audit log. Until then, the staff reads that must be recorded wait.
+    pub fn set_audit_log(&self, log: &Arc<dyn ports::AuditLog>) {
+        drop(self.shared.deps.audit.set(Arc::downgrade(log)));
+    }
+
     /// Creates a manager without replicas. [`Self::watch_control_state`] starts them.
     pub fn new(deps: CellHostDeps) -> Self {
         Self {
@@ -406,6 +413,7 @@ impl CellHost {
             .with_peers(shard_map, Arc::new(deps.forwarder.clone()))
             .with_calendar(Arc::new(deps.calendar.clone()))
             .with_routing_hook(hook)
+            .with_audit_log(deps.audit.clone())
     }
 
     fn replica(&self, id: CellId) -> (CellReplica, ReplicaView) {

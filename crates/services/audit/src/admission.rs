@@ -10,6 +10,8 @@ use std::time::Duration;
 use ports::AuditEvent;
 use tokio::time::Instant;
 
+use crate::entry::is_refusal;
+
 /// How many refusals of one class a node records in a burst.
 pub(crate) const REFUSAL_BURST: u32 = 120;
 /// The time in which a node earns the right to record one more refusal of a class.
@@ -76,7 +78,7 @@ impl Admission {
 
     pub(crate) fn admit(&mut self, event: &AuditEvent, now: Instant) -> Verdict {
         let (service, method) = event.action.split_once('.').unwrap_or_default();
-        if event.refusal.is_some() {
+        if is_refusal(event) {
             let allowance = match service {
                 SIGN_IN_SERVICE => &mut self.failed_sign_ins,
                 _ => &mut self.other_refusals,

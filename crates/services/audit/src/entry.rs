@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ports::AuditEvent;
+use proto_api::v1::ErrorReason;
 use requests::errors::reason_text;
 use service_kit::{Entity, ServiceContext};
 
@@ -31,11 +32,10 @@ impl Entity for StoredEntry {
     }
 }
 
-impl StoredEntry {
-    /// Returns true if the action did not succeed.
-    pub(crate) fn is_refusal(&self) -> bool {
-        self.entry.as_ref().is_none_or(|entry| entry.outcome != OK)
-    }
+/// Returns true if the action certainly had no effect.
+pub(crate) fn is_refusal(event: &AuditEvent) -> bool {
+    let reason = event.refusal;
+    reason.is_some_and(|reason| reason != ErrorReason::OutcomeUnknown)
 }
 
 /// Returns the prefix of the IDs of all entries with this time.

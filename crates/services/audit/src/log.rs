@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::admission::{Admission, Verdict};
 use crate::buffer::{self, BufferFile, PENDING_BYTES_MAX};
-use crate::entry::EntryFactory;
+use crate::entry::{EntryFactory, is_refusal};
 use crate::store::v1::StoredEntry;
 
 /// How long entries are collected before a commit, and the delay after a failed commit.
@@ -156,7 +156,7 @@ impl Log {
                 None
             }
             Verdict::Record => {
-                if event.refusal.is_some() {
+                if is_refusal(&event) {
                     // Every node knows how full this group is.
                     event.group = CONTROL_GROUP;
                 }
@@ -167,7 +167,7 @@ impl Log {
 
     fn enqueue(&self, event: &AuditEvent) -> Option<u64> {
         let entry = self.factory.entry(event);
-        let is_refusal = entry.is_refusal();
+        let is_refusal = is_refusal(event);
         if is_refusal {
             let used_bytes = self.store.local_control().0.usage().bytes;
             if used_bytes >= self.store.quota_bytes(CONTROL_GROUP) / 2 {

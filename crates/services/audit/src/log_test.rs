@@ -61,7 +61,10 @@ fn refused(action: &str) -> AuditEvent {
 }
 
 /// Returns the entries of all pages.
-async fn entries(context: &ServiceContext, mut request: ListAuditEntriesRequest) -> Vec<AuditEntry> {
+async fn entries(
+    context: &ServiceContext,
+    mut request: ListAuditEntriesRequest,
+) -> Vec<AuditEntry> {
     let mut all = Vec::new();
     loop {
         let page = list(&context.store, &request).await.unwrap();

@@ -63,7 +63,7 @@ async fn drained_site_has_no_leaders_or_clients_until_resumed() {
         is_draining && led_groups(status, "fra-n1").is_empty() && streams(status, "fra-n1") == 0
     };
     let status = status_until(&env, near, empty).await;
-    let expected = "site fra was drained by op: new disks".to_owned();
+    let expected = "site fra was drained by system:recovery: new disks".to_owned();
     assert!(status.problems.contains(&expected), "{:?}", status.problems);
     conversation
         .send("it was promised for Monday")

@@ -73,7 +73,7 @@ async fn operator_can_end_drill_from_any_other_node() {
     other.cluster.end_drill(end.clone()).await.unwrap();
     let is_back = |status: &GetStatusResponse| ended_early(status).is_some();
     let status = status_until(&env, &dev.nodes()[0], is_back).await;
-    assert_eq!(ended_early(&status), Some("ended by mia"));
+    assert_eq!(ended_early(&status), Some("ended by system:recovery"));
     let nowhere = EndDrillRequest {
         site: "rome".to_owned(),
         ..end

@@ -137,7 +137,7 @@ async fn skipping_poison_entry_resumes_all_replicas() {
     let marker = &served.groups[1].skipped_entries[0];
     assert_eq!(
         (&*marker.requested_by, &*marker.reason),
-        ("mia", "it stops every replica")
+        ("system:recovery", "it stops every replica")
     );
     dev.shutdown().await;
 }

@@ -3,6 +3,7 @@
 //! A unary action is forwarded as the equivalent stream action to the cell that handles it. The
 //! leader's handlers are in `cell-handlers`.
 
+use cell_handlers::acts_as_self;
 use proto_api::v1::agent_session_request::Request as Action;
 use proto_api::v1::*;
 use proto_internal::raft::v1::{AgentActionRequest, AgentActionResponse, ForwardCall};
@@ -12,9 +13,9 @@ use requests::metrics::trace_parent;
 use requests::validate;
 use tonic::{Request, Status, Streaming};
 
-use super::Edge;
 use super::agent_stream::AgentStreamKind;
 use super::stream::{self, Responses};
+use super::{Edge, agent_identity};
 use crate::grpc_web::inbound_stream;
 
 pub(super) fn declare(handlers: &mut Handlers<Edge>) {
@@ -79,9 +80,11 @@ impl Edge {
     /// agent's home cell.
     async fn forward_action(
         &self,
-        action: Action,
+        mut action: Action,
         call: &ForwardCall,
     ) -> Result<AgentActionResponse, Refusal> {
+        let principal = call.principal.as_deref();
+        agent_identity::bind(principal, &mut action)?;
         validate::unary_action(&action)?;
         let agent = validate::action_fields(&action).agent;
         let cell =
@@ -89,7 +92,11 @@ impl Edge {
         let action = Some(AgentSessionRequest {
             request: Some(action),
         });
-        self.forward(cell.0, &AgentActionRequest { action }, call)
-            .await
+        let request = AgentActionRequest { action };
+        let mut result = self.forward(cell.0, &request, call).await;
+        if let (Err(refused), true) = (&mut result, acts_as_self(principal)) {
+            agent_identity::conceal(refused);
+        }
+        result
     }
 }

@@ -24,7 +24,8 @@ use ports::{
 };
 use proto_api::v1::agent_session_response::Response;
 use proto_api::v1::{
-    ActionRefused, AgentSessionResponse, ErrorReason, Interrupted, Refusal, SnapshotComplete,
+    ActionRefused, AgentSessionResponse, ErrorReason, Interrupted, Principal, Refusal,
+    SnapshotComplete,
 };
 use proto_internal::raft::v1::{
     ForwardStreamRequest, RemoteAgentSessionRequest, forward_stream_request,
@@ -52,7 +53,12 @@ const BACKOFF_MS: (u64, u64) = (250, 2_000);
 
 /// Wraps the stream from the cell where an agent is logged in, so that it also carries the agent's
 /// work in other cells.
-pub(super) fn join(edge: &Edge, (agent, home): (&str, CellId), own: OpenedStream) -> OpenedStream {
+pub(super) fn join(
+    edge: &Edge,
+    (agent, home): (&str, CellId),
+    principal: Option<Principal>,
+    own: OpenedStream,
+) -> OpenedStream {
     let (edge, agent) = (edge.clone(), agent.to_owned());
     OpenedStream::new(move |client| {
         let remote_actions = Arc::new(RemoteActionBuffer::default());
@@ -66,6 +72,7 @@ pub(super) fn join(edge: &Edge, (agent, home): (&str, CellId), own: OpenedStream
             connector: CellConnector {
                 edge,
                 agent,
+                principal,
                 session: 0,
             },
             home,
@@ -185,6 +192,7 @@ fn action_of(up: &StreamRequest) -> Option<&proto_api::v1::agent_session_request
 struct CellConnector {
     edge: Edge,
     agent: String,
+    principal: Option<Principal>,
     session: u64,
 }
 
@@ -196,6 +204,7 @@ impl CellConnector {
         let first = ForwardStreamRequest {
             group: cell.0,
             site: edge.cluster().site(),
+            principal: self.principal.clone().map(Box::new),
             request: Some(forward_stream_request::Request::RemoteAgent(
                 RemoteAgentSessionRequest {
                     agent: self.agent.clone(),

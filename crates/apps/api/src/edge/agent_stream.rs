@@ -4,11 +4,14 @@
 //! that the client can keep it as a draft. Responses are numbered from 1 in delivery order.
 //! `stream` moves the messages and `leader` handles them.
 
-use cell_handlers::action_refused;
-use ports::OpenedStream;
+use cell_handlers::{action_refused, acts_as_self};
+use futures::StreamExt as _;
+use ports::{OpenedStream, StreamResponse};
 use proto_api::v1::agent_session_request::Request;
 use proto_api::v1::agent_session_response::Response;
-use proto_api::v1::{AgentSessionRequest, AgentSessionResponse, Interrupted, Refusal, StreamEnded};
+use proto_api::v1::{
+    AgentSessionRequest, AgentSessionResponse, Interrupted, Principal, Refusal, StreamEnded,
+};
 use proto_internal::raft::v1::{
     ForwardStreamRequest, forward_stream_request, forward_stream_response,
 };
@@ -17,7 +20,7 @@ use requests::validate;
 use types::ids::CellId;
 
 use super::stream::{EndKind, InboundVerdict, StreamKind};
-use super::{Edge, agent_fan_in};
+use super::{Edge, agent_fan_in, agent_identity};
 
 /// The edge's state for an agent stream.
 #[derive(Default)]
@@ -30,6 +33,7 @@ pub(crate) struct AgentStreamParams {
     agent: String,
     /// The cell that the agent logs in to.
     home: CellId,
+    principal: Option<Principal>,
 }
 
 impl StreamKind for AgentStreamKind {
@@ -39,8 +43,12 @@ impl StreamKind for AgentStreamKind {
 
     fn begin(
         edge: &Edge,
-        first: AgentSessionRequest,
+        mut first: AgentSessionRequest,
+        principal: Option<&Principal>,
     ) -> Result<(AgentStreamParams, ForwardStreamRequest), Refusal> {
+        if let Some(hello @ Request::Hello(_)) = &mut first.request {
+            agent_identity::bind(principal, hello)?;
+        }
         let Some(request @ Request::Hello(hello)) = &first.request else {
             return Err(stream_protocol(
                 "the first message on this stream must be `hello`",
@@ -55,11 +63,24 @@ impl StreamKind for AgentStreamKind {
             request: Some(forward_stream_request::Request::AgentSession(first)),
             ..ForwardStreamRequest::default()
         };
-        Ok((AgentStreamParams { agent, home }, first))
+        let principal = principal.cloned();
+        Ok((
+            AgentStreamParams {
+                agent,
+                home,
+                principal,
+            },
+            first,
+        ))
     }
 
     fn fan_in(edge: &Edge, params: &AgentStreamParams, opened: OpenedStream) -> OpenedStream {
-        agent_fan_in::join(edge, (&params.agent, params.home), opened)
+        let principal = params.principal.clone();
+        let joined = agent_fan_in::join(edge, (&params.agent, params.home), principal, opened);
+        if !acts_as_self(params.principal.as_ref()) {
+            return joined;
+        }
+        OpenedStream::new(move |requests| Box::pin(joined.join(requests).map(conceal)))
     }
 
     fn on_request(
@@ -140,6 +161,9 @@ fn check_same_agent(params: &AgentStreamParams, request: &Request) -> Result<(),
     if named.is_empty() || named == params.agent {
         return Ok(());
     }
+    if acts_as_self(params.principal.as_ref()) {
+        return Err(agent_identity::other_agent(&params.agent));
+    }
     Err(field_invalid(
         "agent",
         format!(
@@ -147,6 +171,18 @@ fn check_same_agent(params: &AgentStreamParams, request: &Request) -> Result<(),
             params.agent
         ),
     ))
+}
+
+/// Removes what the refusal of an action says about the work of other agents.
+fn conceal(mut response: StreamResponse) -> StreamResponse {
+    if let StreamResponse::Message(message) = &mut response
+        && let forward_stream_response::Response::AgentSession(message) = &mut **message
+        && let Some(Response::Refused(refused)) = &mut message.response
+        && let Some(refusal) = &mut refused.refusal
+    {
+        agent_identity::conceal(refusal);
+    }
+    response
 }
 
 fn response(response: Response) -> AgentSessionResponse {

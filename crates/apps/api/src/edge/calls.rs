@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use cell_handlers::StaffScope;
 use platform::trace::{TRACEPARENT, TraceContext};
 use ports::{CallResult, Caller};
 use proto_api::rpc::{Rpc, decode_response};
@@ -19,6 +20,7 @@ use tonic::metadata::MetadataMap;
 use tracing::{Instrument, Span};
 
 use super::Edge;
+use super::audited::AuditedCall;
 
 impl Edge {
     /// Executes a client's call to `method` and returns the encoded response. `payload` is the
@@ -47,25 +49,57 @@ impl Edge {
             ..ForwardCall::default()
         };
         let role = call.principal.as_ref().map(|principal| principal.role());
-        match self.dispatch(method, call).await {
+        match self.dispatch_audited(method, call).await {
             Err(refusal) if role == Some(Role::Customer) => Err(errors::for_customer(refusal)),
             result => result,
         }
     }
 
+    /// Dispatches a call, and records it in the audit log if its RPC asks for that.
+    async fn dispatch_audited(&self, method: &Method, mut call: ForwardCall) -> CallResult {
+        let audited = self.0.audit.begin(&mut call)?;
+        let result = self.dispatch(method, call, audited.as_ref()).await;
+        if let Some(audited) = audited {
+            audited.finish(&result).await;
+        }
+        result
+    }
+
     /// Runs the handler of a call on this node, or forwards the call to its target.
-    async fn dispatch(&self, method: &Method, call: ForwardCall) -> CallResult {
+    async fn dispatch(
+        &self,
+        method: &Method,
+        mut call: ForwardCall,
+        audited: Option<&AuditedCall<'_>>,
+    ) -> CallResult {
+        if method.path.starts_with("/antiphon.api.v1.ClusterService/") {
+            let scope = StaffScope::of(call.principal.as_deref());
+            StaffScope::require(
+                scope.is_unlimited(),
+                "the cluster's status and configuration",
+            )?;
+        }
         let (target, payload) = match &method.dispatch {
-            Dispatch::Local(handlers) => return handlers.call(&call).await,
+            Dispatch::Local(handlers) => {
+                // The group only selects the quota. A service's write sets its own, and the other
+                // local handlers write to cells.
+                if let Some(audited) = audited {
+                    audited.attach(self.locator().default_cell().0, &mut call);
+                }
+                return handlers.call(&call).await;
+            }
             Dispatch::Forward(route) => route(&call)?,
         };
-        let call = ForwardCall { payload, ..call };
+        call.payload = payload;
         let group = match target {
             Target::Node(node) => return self.node_admin().execute(&node, call).await,
             Target::Control => CONTROL_GROUP,
             Target::Cell(cell) => cell.0,
             Target::Agent(agent) => self.locator().cell_for_agent(&agent).0,
         };
+        if let Some(audited) = audited {
+            audited.attach(group, &mut call);
+        }
         self.call_leader(ForwardCall { group, ..call }).await
     }
 

@@ -39,6 +39,7 @@ impl StreamKind for CustomerStreamKind {
     fn begin(
         edge: &Edge,
         first: StreamConversationRequest,
+        _principal: Option<&proto_api::v1::Principal>,
     ) -> Result<(CustomerStreamParams, ForwardStreamRequest), Refusal> {
         let Some(Request::Start(begin)) = &first.request else {
             return Err(stream_protocol(

@@ -218,7 +218,8 @@ async fn unary_action_is_forwarded_as_stream_action() {
 #[tokio::test(start_paused = true)]
 async fn stats_stream_reports_index_and_ends_with_endpoints_on_drain() {
     let (edge, _fake) = edge();
-    let mut views = stats_stream::start(&edge, WatchRealtimeStatsRequest::default()).expect("on");
+    let mut views =
+        stats_stream::start(&edge, WatchRealtimeStatsRequest::default(), None).expect("on");
     let first = views
         .next()
         .await
@@ -258,7 +259,7 @@ async fn idle_stats_stream_sends_update_within_advertised_interval() {
             interval_ms,
             ..WatchRealtimeStatsRequest::default()
         };
-        let mut views = stats_stream::start(&edge, request).expect("on");
+        let mut views = stats_stream::start(&edge, request, None).expect("on");
         let first = views
             .next()
             .await

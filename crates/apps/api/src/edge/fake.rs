@@ -46,6 +46,7 @@ pub(crate) struct FakeDeps {
     pub answers: Mutex<VecDeque<CallResult>>,
     pub refuse_open: Mutex<Option<Refusal>>,
     pub opened: Mutex<VecDeque<LeaderEnds>>,
+    pub audited: Mutex<Vec<ports::AuditEvent>>,
     pub draining: AtomicBool,
     pub unresponsive: AtomicBool,
     pub applied: watch::Sender<u64>,
@@ -98,6 +99,18 @@ impl LeaderClient for FakeDeps {
                 down.poll_next_unpin(context)
             }))
         }))
+    }
+}
+
+#[async_trait::async_trait]
+impl ports::AuditLog for FakeDeps {
+    async fn record(&self, event: ports::AuditEvent) {
+        let mut audited = self.audited.lock().expect("lock is not poisoned");
+        audited.push(event);
+    }
+
+    fn attachment(&self, event: &ports::AuditEvent) -> Vec<u8> {
+        format!("{event:?}").into_bytes()
     }
 }
 
@@ -234,6 +247,7 @@ pub(crate) fn edge() -> (Edge, Arc<FakeDeps>) {
 pub(crate) fn edge_with_locator(locator: Arc<dyn CellLocator>) -> (Edge, Arc<FakeDeps>) {
     let fake = Arc::new(FakeDeps::default());
     let edge = Edge::new(EdgeDeps {
+        audit: super::CallAudit::new(fake.clone(), [&proto_api::v1::SCHEMA]),
         leader_client: fake.clone(),
         cluster: fake.clone(),
         cluster_admin: fake.clone(),

@@ -5,10 +5,12 @@
 
 use std::time::Duration;
 
+use cell_handlers::StaffScope;
 use futures::stream;
 use proto_api::v1::watch_realtime_stats_response::Response;
 use proto_api::v1::{
-    ErrorReason, RealtimeStats, StreamEnded, WatchRealtimeStatsRequest, WatchRealtimeStatsResponse,
+    ErrorReason, Principal, RealtimeStats, StreamEnded, WatchRealtimeStatsRequest,
+    WatchRealtimeStatsResponse,
 };
 use requests::errors::{node_draining, status};
 use requests::{StatsDetail, limits};
@@ -28,6 +30,7 @@ use super::stream::Responses;
 pub(crate) fn start(
     edge: &Edge,
     request: WatchRealtimeStatsRequest,
+    principal: Option<&Principal>,
 ) -> Result<Responses<WatchRealtimeStatsResponse>, Status> {
     let every_ms = match request.interval_ms {
         0 => limits::STATS_INTERVAL_MS_DEFAULT,
@@ -42,6 +45,7 @@ pub(crate) fn start(
     }
     let watcher = StatsWatcher {
         edge: edge.clone(),
+        scope: StaffScope::of(principal),
         permit: edge.streams().admit(&node).map_err(status)?,
         applied: edge.stats_source().applied(),
         detail: StatsDetail::from_agents_flag(request.include_agents),
@@ -68,6 +72,7 @@ pub(crate) fn start(
 /// fewer updates.
 struct StatsWatcher {
     edge: Edge,
+    scope: StaffScope,
     permit: StreamPermit,
     /// The applied index of the local replica, if this node has one.
     applied: Option<watch::Receiver<u64>>,
@@ -89,6 +94,9 @@ impl StatsWatcher {
             () = signal.draining() => draining_end(),
             view = self.view() => match view {
                 Ok(mut view) => {
+                    let adopted = edge.stats_source().routing_config();
+                    let config = adopted.as_ref().map(|adopted| &*adopted.config);
+                    self.scope.filter_stats(config, &mut view);
                     if self.last_index.replace(view.applied_index).is_none() {
                         view.endpoints = edge.cluster().endpoints();
                     }

@@ -73,8 +73,11 @@ pub(crate) trait StreamKind: Send + Unpin + Sized + 'static {
     type Params: Send + Unpin + 'static;
 
     /// Validates the first message and builds the request that opens the stream at the leader.
-    fn begin(edge: &Edge, first: Self::Up)
-    -> Result<(Self::Params, ForwardStreamRequest), Refusal>;
+    fn begin(
+        edge: &Edge,
+        first: Self::Up,
+        principal: Option<&Principal>,
+    ) -> Result<(Self::Params, ForwardStreamRequest), Refusal>;
     /// Merges responses from other cells into the opened stream. By default, returns the stream
     /// unchanged.
     fn fan_in(_edge: &Edge, _began: &Self::Params, opened: OpenedStream) -> OpenedStream {
@@ -184,7 +187,7 @@ async fn open<K: StreamKind, I: Inbound<K::Up>>(
         .map_err(|status| {
             read_error_refusal(&status).unwrap_or_else(|| stream_protocol("the client disconnected before sending the first message"))
         })?;
-    let (params, mut first) = K::begin(&edge, first)?;
+    let (params, mut first) = K::begin(&edge, first, principal.as_ref())?;
     first.principal = principal.map(Box::new);
     let opened = timeout(limits::OPEN_STREAM_WAIT, edge.leader_client().open(first))
         .await

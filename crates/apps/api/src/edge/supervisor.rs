@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use cell_handlers::convert;
+use cell_handlers::{StaffScope, convert};
 use futures::future::join_all;
 use proto_api::rpc::Rpc;
 use proto_api::v1::*;
@@ -31,8 +31,8 @@ pub(super) fn declare(handlers: &mut Handlers<Edge>) {
     all_cells::<ListAgentsRequest>(handlers, |edge, request, call| {
         Box::pin(edge.list_agents(request, call))
     });
-    handlers.add::<ListShiftsRequest>(|edge, request, _| {
-        Box::pin(async move { edge.list_shifts(request) })
+    handlers.add::<ListShiftsRequest>(|edge, request, call| {
+        Box::pin(async move { edge.list_shifts(request, call) })
     });
     all_cells::<GetAgentRequest>(handlers, |edge, request, call| {
         Box::pin(edge.get_agent(request, call))
@@ -282,7 +282,11 @@ impl Edge {
         Ok(result)
     }
 
-    fn list_shifts(&self, request: &ListShiftsRequest) -> Result<ListShiftsResponse, Refusal> {
+    fn list_shifts(
+        &self,
+        request: &ListShiftsRequest,
+        call: &ForwardCall,
+    ) -> Result<ListShiftsResponse, Refusal> {
         let mut request = request.clone();
         validate::name_or_empty("site", &request.site)?;
         validate::name_or_empty("page_token", &request.page_token)?;
@@ -293,7 +297,8 @@ impl Edge {
             .stats_source()
             .routing_config()
             .ok_or_else(no_routing_config)?;
-        Ok(shifts::shifts(&config, &request))
+        let scope = StaffScope::of(call.principal.as_deref());
+        Ok(shifts::shifts(&config, &request, &scope))
     }
 
     async fn get_agent(

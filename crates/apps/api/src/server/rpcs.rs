@@ -48,7 +48,9 @@ pub(super) fn add_routes(mut router: AxumRouter, edge: &Edge, methods: &MethodTa
     let path = "/antiphon.api.v1.SupervisorService/WatchRealtimeStats";
     route(router, path, edge.clone(), |edge, request| {
         let service = StartStream(edge, |edge, request: Request<WatchRealtimeStatsRequest>| {
-            stats_stream::start(edge, request.into_inner())
+            let caller = request.extensions().get::<Caller>();
+            let principal = caller.and_then(|caller| caller.principal.as_ref());
+            stats_stream::start(edge, *request.get_ref(), principal)
         });
         let mut server = server(SmallBuffers::default(), &request);
         Box::pin(async move { server.server_streaming(service, request).await })

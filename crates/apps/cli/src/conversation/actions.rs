@@ -14,7 +14,7 @@ use crate::connection::CliConnection;
 use crate::error::{CliError, Exit};
 use crate::json;
 use crate::prefix::{self, ResolveMode};
-use crate::terminal::{Terminal, current_user};
+use crate::terminal::Terminal;
 
 pub async fn run(command: ConversationCommand, terminal: Terminal) -> Result<Exit, CliError> {
     match command {
@@ -73,7 +73,7 @@ async fn transfer(args: TransferArgs, terminal: Terminal) -> Result<Exit, CliErr
     terminal.confirm(&format!("Transfer conversation {id} to {to}?"), yes)?;
     let request = api::SupervisorServiceTransferConversationRequest {
         conversation_id: id.clone(),
-        supervisor: current_user(),
+        supervisor: String::new(),
         reason,
         wait: args.wait,
         target: Some(target),
@@ -92,7 +92,7 @@ async fn requeue(args: ConversationActionArgs, terminal: Terminal) -> Result<Exi
     terminal.confirm(&question, args.yes)?;
     let request = api::RequeueConversationRequest {
         conversation_id: id.clone(),
-        supervisor: current_user(),
+        supervisor: String::new(),
         reason: args.reason,
         request_id: args.idempotency.request_id,
     };
@@ -117,7 +117,7 @@ async fn assign(args: AssignArgs, terminal: Terminal) -> Result<Exit, CliError> 
     terminal.confirm(&question, yes)?;
     let request = api::AssignConversationRequest {
         conversation_id: id.clone(),
-        supervisor: current_user(),
+        supervisor: String::new(),
         agent: agent.clone(),
         wait: args.wait,
         reason,
@@ -138,7 +138,7 @@ async fn unquarantine(args: ConversationActionArgs, terminal: Terminal) -> Resul
     terminal.confirm(&question, args.yes)?;
     let request = api::UnquarantineConversationRequest {
         conversation_id: id.clone(),
-        supervisor: current_user(),
+        supervisor: String::new(),
         reason: args.reason,
         request_id: args.idempotency.request_id,
     };
@@ -159,7 +159,7 @@ async fn close(args: ConversationActionArgs, terminal: Terminal) -> Result<Exit,
     terminal.confirm(&format!("Close conversation {id}?"), args.yes)?;
     let request = api::EndConversationRequest {
         conversation_id: id,
-        supervisor: current_user(),
+        supervisor: String::new(),
         reason: args.reason,
         request_id: args.idempotency.request_id,
     };

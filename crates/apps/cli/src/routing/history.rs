@@ -16,7 +16,7 @@ use crate::connection::CliConnection;
 use crate::error::{CliError, Exit};
 use crate::json;
 use crate::table::{format_duration, new_table, render_table};
-use crate::terminal::{Terminal, current_user};
+use crate::terminal::Terminal;
 
 /// Lists the retained versions, newest first.
 pub async fn history(conn: &CliConnection) -> Result<Exit, CliError> {
@@ -107,7 +107,7 @@ pub async fn revert(
     let request = api::RevertRoutingConfigRequest {
         to_version: to,
         expected_version: expected,
-        requested_by: current_user(),
+        requested_by: String::new(),
         request_id: options.request_id,
     };
     let reverted = operator.revert_routing_config(request).await;

@@ -50,7 +50,7 @@ async fn queues(node: &mut Stubs, observed: &mut ObservedReasons) {
         observed.expect_refusal(R::QueuePaused, node.supervisor.pause_queue(request).await);
     assert_eq!(
         (&*metadata["by"], &*metadata["why"]),
-        ("mia", "maintenance")
+        ("system:recovery", "maintenance")
     );
     let request = OpenRequest {
         request_id: node.id(),

@@ -1,7 +1,5 @@
 //! Tests for agent streams at the edge. The test acts as both the client and the leader.
 
-use futures::StreamExt;
-use ports::StreamResponse;
 use proto_api::v1::agent_session_request::Request as Action;
 use proto_api::v1::agent_session_response::Response as AgentResponse;
 use proto_api::v1::{AgentSessionWelcome, HeartbeatRequest, LogInRequest, ReplyRequest};
@@ -98,4 +96,28 @@ async fn responses_are_numbered_and_refused_text_is_returned_as_draft() {
         panic!("not a welcome")
     };
     assert_eq!((number, welcome.endpoints), (3, vec![remote_endpoint()]));
+}
+
+#[tokio::test]
+async fn agent_cannot_act_as_another_on_a_stream() {
+    let (edge, _fake) = edge();
+    let user = |agent: &str| Principal {
+        role: proto_api::v1::Role::Agent.into(),
+        agent: agent.into(),
+        ..Principal::default()
+    };
+    let denied = proto_api::v1::ErrorReason::PermissionDenied;
+    let began = AgentStreamKind::begin(&edge, hello(), Some(&user("bo")));
+    assert_eq!(began.err().map(|refused| refused.reason()), Some(denied));
+
+    let (client, sent) = client();
+    let responses = start::<AgentStreamKind>(&edge, sent, None, Some(user("ana")));
+    let mut responses = responses.expect("a stream");
+    client.send(hello());
+    client.send(action(Action::Heartbeat(HeartbeatRequest {
+        agent: "bo".into(),
+        session: 0,
+    })));
+    let (_, refused) = next_refused(&mut responses).await;
+    assert_eq!(refused.refusal.expect("has error details").reason(), denied);
 }

@@ -1,0 +1,319 @@
+//! Records the calls to RPCs whose `access` option asks for an audit, and names the actor in them.
+//!
+//! An entry takes its target and details only from the fields listed here, so a new request field
+//! never reaches the audit log by accident.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+
+use futures::FutureExt as _;
+use ports::{AuditEvent, AuditLog, CallResult};
+use prost_reflect::{DescriptorPool, DynamicMessage, Kind, MessageDescriptor, Value};
+use proto_api::rpc::Schema;
+use proto_api::v1::{AuditMode, ErrorReason, Principal, Refusal, Role};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{internal, message_malformed};
+use types::ids::NAME_BYTES_MAX;
+
+/// The request fields that name who acts. The server sets them.
+const ACTOR_FIELDS: &[&str] = &["requested_by", "supervisor"];
+/// The fields that identify an object. The first one that is set is the entry's target.
+const TARGET_FIELDS: &[&str] = &[
+    "conversation_id",
+    "name",
+    "id",
+    "endpoint_id",
+    "webhook_id",
+    "agent",
+    "queue",
+    "node",
+    "site",
+    "cell",
+];
+/// The other fields that are recorded.
+const DETAIL_FIELDS: &[&str] = &[
+    "delivery_id",
+    "disabled",
+    "dry_run",
+    "duration_ms",
+    "event_types",
+    "expected_version",
+    "filter",
+    "index",
+    "message_id",
+    "pool",
+    "queues",
+    "ready",
+    "restore",
+    "role",
+    "scopes",
+    "sites",
+    "successor",
+    "team",
+    "to_agent",
+    "to_queue",
+    "to_version",
+    "ttl_ms",
+    "version",
+];
+/// The message fields whose own fields are considered too.
+const NESTED_FIELDS: &[&str] = &["assign", "status", "target", "user"];
+/// Maximum number of recorded items of a list.
+const LIST_ITEMS_MAX: usize = 32;
+
+struct AuditedRpc {
+    mode: AuditMode,
+    schema: &'static Schema,
+    /// The schema's descriptors, which are decoded on first use.
+    pool: Arc<OnceLock<Option<DescriptorPool>>>,
+}
+
+impl AuditedRpc {
+    fn request_type(&self, path: &str) -> Option<MessageDescriptor> {
+        let decode = || DescriptorPool::decode(self.schema.descriptors).ok();
+        let pool = self.pool.get_or_init(decode).as_ref()?;
+        let (service, name) = path.trim_start_matches('/').split_once('/')?;
+        let service = pool.get_service_by_name(service)?;
+        let method = service.methods().find(|method| method.name() == name)?;
+        Some(method.input())
+    }
+}
+
+/// The audit log and the RPCs whose calls it records.
+pub struct CallAudit {
+    log: Arc<dyn AuditLog>,
+    rpcs: BTreeMap<&'static str, AuditedRpc>,
+}
+
+impl CallAudit {
+    /// Audits the RPCs of `schemas` that have an audit mode.
+    pub fn new(log: Arc<dyn AuditLog>, schemas: impl IntoIterator<Item = &'static Schema>) -> Self {
+        let mut rpcs = BTreeMap::new();
+        for schema in schemas {
+            let pool = Arc::new(OnceLock::new());
+            for rpc in schema.rpcs {
+                let (mode, pool) = (rpc.audit, pool.clone());
+                if mode != AuditMode::Unspecified {
+                    rpcs.insert(rpc.path, AuditedRpc { mode, schema, pool });
+                }
+            }
+        }
+        Self { log, rpcs }
+    }
+
+    /// Starts to audit a call, and sets the actor in its request. Returns `None` if the RPC is not
+    /// audited.
+    ///
+    /// # Errors
+    /// Returns `MESSAGE_MALFORMED` if the request cannot be decoded.
+    pub(super) fn begin(&self, call: &mut ForwardCall) -> Result<Option<AuditedCall<'_>>, Refusal> {
+        let Some(rpc) = self.rpcs.get(call.method.as_str()) else {
+            return Ok(None);
+        };
+        let request_type = rpc.request_type(&call.method);
+        let request_type = request_type.ok_or_else(|| internal("the RPC has no descriptor"))?;
+        let request = DynamicMessage::decode(request_type.clone(), call.payload.clone())
+            .map_err(|_| message_malformed())?;
+        let principal = call.principal.as_deref();
+        let mut actor_fields = ACTOR_FIELDS.iter();
+        let actor_field = actor_fields.find_map(|name| request_type.get_field_by_name(name));
+        if let (Some(field), Some(principal)) = (actor_field, principal) {
+            // The last occurrence of a field wins. The request was decoded above, so it does not
+            // end in an incomplete field that could swallow this one.
+            let mut payload = call.payload.to_vec();
+            prost::encoding::string::encode(field.number(), &actor(principal), &mut payload);
+            call.payload = payload.into();
+        }
+        let mut details = Vec::new();
+        collect(&request, true, &mut details);
+        let position = |field: &&str| details.iter().position(|(name, _)| name == field);
+        let target = TARGET_FIELDS.iter().find_map(position);
+        let event = AuditEvent {
+            group: 0,
+            principal: principal.map_or_else(|| Principal::default().label(), Principal::label),
+            address: call.client_address.clone(),
+            action: AuditEvent::action_of(&call.method),
+            target: target.map(|at| details.remove(at).1).unwrap_or_default(),
+            refusal: None,
+            details,
+        };
+        Ok(Some(AuditedCall {
+            log: &*self.log,
+            is_atomic: rpc.mode == AuditMode::Atomic,
+            event: Some(event),
+        }))
+    }
+}
+
+/// Returns the name under which a caller appears in transcripts, routing decisions and the status.
+fn actor(principal: &Principal) -> String {
+    let mut name = match principal.role() {
+        Role::Integration => principal.label(),
+        _ => principal.name.clone(),
+    };
+    name.truncate(name.floor_char_boundary(NAME_BYTES_MAX));
+    name
+}
+
+/// Appends the fields of `message` that are set and may be recorded.
+fn collect(message: &DynamicMessage, is_request: bool, details: &mut Vec<(String, String)>) {
+    for (field, value) in message.fields() {
+        let name = field.name();
+        match value {
+            Value::Message(inner) if is_request && NESTED_FIELDS.contains(&name) => {
+                collect(inner, false, details);
+            }
+            _ if TARGET_FIELDS.contains(&name) || DETAIL_FIELDS.contains(&name) => {
+                details.extend(text(&field.kind(), value).map(|text| (name.to_owned(), text)));
+            }
+            _ => {}
+        }
+    }
+}
+
+fn text(kind: &Kind, value: &Value) -> Option<String> {
+    Some(match value {
+        Value::String(text) => text.clone(),
+        Value::Bool(flag) => flag.to_string(),
+        Value::U32(number) => number.to_string(),
+        Value::U64(number) => number.to_string(),
+        Value::EnumNumber(number) => kind.as_enum()?.get_value(*number)?.name().to_owned(),
+        Value::List(items) => {
+            let items = items.iter().take(LIST_ITEMS_MAX);
+            let items: Vec<_> = items.filter_map(|item| text(kind, item)).collect();
+            items.join(",")
+        }
+        _ => return None,
+    })
+}
+
+/// An audited call in progress.
+pub(super) struct AuditedCall<'a> {
+    log: &'a dyn AuditLog,
+    is_atomic: bool,
+    /// The entry. `None` once the call has finished.
+    event: Option<AuditEvent>,
+}
+
+impl AuditedCall<'_> {
+    /// Makes a call to `group` carry the entry, if it commits together with the change.
+    pub(super) fn attach(&self, group: u32, call: &mut ForwardCall) {
+        if let Some(event) = self.event.clone().filter(|_| self.is_atomic) {
+            call.attached_txn = self.log.attachment(&AuditEvent { group, ..event }).into();
+        }
+    }
+
+    /// Records the result, unless the attached entry tells it or the client is about to retry.
+    pub(super) async fn finish(mut self, result: &CallResult) {
+        let Some(mut event) = self.event.take() else {
+            return;
+        };
+        event.refusal = result.as_ref().err().map(Refusal::reason);
+        let is_recorded = match result {
+            Err(refused) if refused.reason() != ErrorReason::OutcomeUnknown => {
+                refused.retry_after_ms == 0
+            }
+            _ => !self.is_atomic,
+        };
+        if is_recorded {
+            self.log.record(event).await;
+        }
+    }
+}
+
+/// Records a call that the client canceled, because it may still take effect.
+impl Drop for AuditedCall<'_> {
+    fn drop(&mut self) {
+        if let Some(mut event) = self.event.take().filter(|_| !self.is_atomic) {
+            event.refusal = Some(ErrorReason::OutcomeUnknown);
+            self.log.record(event).now_or_never();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use proto_api::rpc::{Rpc, encode};
+    use proto_api::v1::*;
+    use tonic::metadata::MetadataMap;
+
+    use super::super::Edge;
+    use super::super::fake::edge;
+    use super::*;
+
+    async fn call<R: Rpc>(edge: &Edge, request: R) -> CallResult {
+        let principal = Principal {
+            role: Role::Supervisor.into(),
+            name: "mia".into(),
+            queues: vec!["help".into()],
+            ..Principal::default()
+        };
+        let caller = ports::Caller {
+            principal: Some(principal),
+            address: None,
+        };
+        let table = edge.full_method_table();
+        let method = table.get(R::PATH).unwrap();
+        edge.call(method, encode(&request), (&MetadataMap::new(), caller))
+            .await
+    }
+
+    #[tokio::test]
+    async fn action_carries_the_authenticated_name_and_an_entry_without_free_text() {
+        let (edge, fake) = edge();
+        fake.answers.lock().unwrap().push_back(Ok(Bytes::new()));
+        let assign = AssignConversationRequest {
+            conversation_id: "c1-7".into(),
+            request_id: "r1".into(),
+            supervisor: "forged".into(),
+            agent: "ana".into(),
+            wait: false,
+            reason: "free text".into(),
+        };
+        call(&edge, assign).await.unwrap();
+        let forwarded = fake.calls.lock().unwrap().remove(0);
+        let request: AssignConversationRequest = forwarded.request().unwrap();
+        assert_eq!(request.supervisor, "mia");
+        let expected = AuditEvent {
+            group: 1,
+            principal: "user:mia".into(),
+            action: "SupervisorService.AssignConversation".into(),
+            target: "c1-7".into(),
+            details: vec![("agent".into(), "ana".into())],
+            ..AuditEvent::default()
+        };
+        assert_eq!(forwarded.attached_txn, format!("{expected:?}"));
+        assert!(fake.audited.lock().unwrap().is_empty());
+    }
+
+    #[tokio::test]
+    async fn refused_action_is_recorded() {
+        let (edge, fake) = edge();
+        let refused = call(&edge, PauseQueueRequest::default()).await.unwrap_err();
+        let audited = fake.audited.lock().unwrap();
+        assert_eq!(audited[0].action, "SupervisorService.PauseQueue");
+        assert_eq!(audited[0].refusal, Some(refused.reason()));
+    }
+
+    #[tokio::test]
+    async fn limited_supervisor_cannot_read_the_cluster() {
+        let (edge, _fake) = edge();
+        let refused = call(&edge, GetStatusRequest {}).await.unwrap_err();
+        assert_eq!(refused.reason(), ErrorReason::PermissionDenied);
+    }
+
+    #[test]
+    fn every_request_that_names_its_actor_is_audited() {
+        let schema = &proto_api::v1::SCHEMA;
+        let pool = Arc::new(OnceLock::new());
+        for rpc in schema.rpcs {
+            let (mode, pool) = (rpc.audit, pool.clone());
+            let request = AuditedRpc { mode, schema, pool }.request_type(rpc.path);
+            let request = request.unwrap();
+            let has = |name: &&str| request.get_field_by_name(name).is_some();
+            let is_audited = mode != AuditMode::Unspecified;
+            assert!(is_audited || !ACTOR_FIELDS.iter().any(has), "{}", rpc.path);
+        }
+    }
+}

@@ -1,0 +1,281 @@
+//! Object checks for agents and supervisors that need the cell's state.
+//!
+//! A conversation that the caller may not see looks like one that does not exist. A call without a
+//! principal comes from another node and is not restricted. Listings filter their own rows with
+//! [`StaffScope`].
+
+use std::sync::{Arc, Weak};
+
+use acd::conversation::{Conversation, Phase};
+use acd::refusal::Refusal as Domain;
+use acd::transcript::ItemKind;
+use ports::{AuditEvent, AuditLog};
+use proto_api::rpc::Rpc;
+use proto_api::v1::agent_session_request::Request as Action;
+use proto_api::v1::supervisor_service_transfer_conversation_request::Target;
+use proto_api::v1::*;
+use proto_internal::raft::v1::{AgentActionRequest, ForwardCall};
+use requests::errors::{acd_refusal, message_malformed, not_leader};
+use requests::validate;
+use tokio::sync::SetOnce;
+use types::ids::{AgentId, ConversationId};
+use types::routing_config::RoutingConfig;
+
+use super::LeaderHandler;
+use crate::convert;
+use crate::staff_scope::StaffScope;
+
+/// The node's audit log, which is set once it has started. The cells start first. The reference is
+/// weak because the audit log writes to the cells.
+pub type AuditLogSlot = Arc<SetOnce<Weak<dyn AuditLog>>>;
+
+/// Returns true if the caller may act only as their own agent.
+pub fn acts_as_self(principal: Option<&Principal>) -> bool {
+    principal.is_some_and(|principal| !matches!(principal.role(), Role::Admin | Role::Integration))
+}
+
+/// Returns true if the caller's agent has the conversation, is offered it, or had it when it ended.
+pub(crate) fn handles(principal: &Principal, found: &Conversation) -> bool {
+    let is_own = |agent: &AgentId| agent.as_str() == principal.agent;
+    match &found.phase {
+        Phase::Offered(offered) => offered.to.iter().any(|offer| is_own(&offer.agent)),
+        phase => convert::phase_agent(phase).is_some_and(is_own),
+    }
+}
+
+/// Refuses a note unless `agent` is offered the conversation or has ever joined it. A previous
+/// owner may still hand over what they know.
+pub(crate) fn check_note_author(agent: &str, found: &Conversation) -> Result<(), Refusal> {
+    let mut offers = found.phase.capacity_users();
+    let mut items = found.items.iter();
+    let takes_part = offers.any(|(user, _)| user.as_str() == agent)
+        || items.any(|item| {
+            matches!(&item.kind, ItemKind::Joined { agent: joined, .. } if joined.as_str() == agent)
+        });
+    takes_part.then_some(()).ok_or_else(|| missing(found.id))
+}
+
+pub(crate) fn missing(conversation: ConversationId) -> Refusal {
+    acd_refusal(&Domain::ConversationNotFound { conversation })
+}
+
+fn request<R: Rpc>(call: &ForwardCall) -> Result<R, Refusal> {
+    call.request().ok_or_else(message_malformed)
+}
+
+/// The objects that a supervisor's request names.
+#[derive(Default)]
+struct Named {
+    conversation: Option<String>,
+    agent: Option<String>,
+    to_queue: Option<String>,
+    paused_queue: Option<String>,
+}
+
+impl Named {
+    /// Returns the objects that the call names, or `None` if the method is unknown here.
+    fn by(call: &ForwardCall) -> Result<Option<Self>, Refusal> {
+        let mut named = Self::default();
+        macro_rules! take {
+            ($request:ty: $($slot:ident = $field:ident),*) => {{
+                let request = request::<$request>(call)?;
+                $(named.$slot = Some(request.$field);)*
+            }};
+        }
+        match call.method.as_str() {
+            EndConversationRequest::PATH => {
+                take!(EndConversationRequest: conversation = conversation_id);
+            }
+            RequeueConversationRequest::PATH => {
+                take!(RequeueConversationRequest: conversation = conversation_id);
+            }
+            UnquarantineConversationRequest::PATH => {
+                take!(UnquarantineConversationRequest: conversation = conversation_id);
+            }
+            AssignConversationRequest::PATH => {
+                take!(AssignConversationRequest: conversation = conversation_id, agent = agent);
+            }
+            SupervisorServiceTransferConversationRequest::PATH => {
+                let transfer: SupervisorServiceTransferConversationRequest = request(call)?;
+                named.conversation = Some(transfer.conversation_id);
+                match transfer.target {
+                    Some(Target::ToAgent(agent)) => named.agent = Some(agent),
+                    Some(Target::ToQueue(queue)) => named.to_queue = Some(queue),
+                    None => {}
+                }
+            }
+            GetAgentRequest::PATH => take!(GetAgentRequest: agent = agent),
+            ExplainAgentRequest::PATH => take!(ExplainAgentRequest: agent = agent),
+            SetAgentStatusRequest::PATH => take!(SetAgentStatusRequest: agent = agent),
+            SignOutAgentRequest::PATH => take!(SignOutAgentRequest: agent = agent),
+            ReassignAgentRequest::PATH => take!(ReassignAgentRequest: agent = agent),
+            PauseQueueRequest::PATH => take!(PauseQueueRequest: paused_queue = queue),
+            ResumeQueueRequest::PATH => take!(ResumeQueueRequest: paused_queue = queue),
+            // These handlers check or filter for themselves.
+            ListQueuesRequest::PATH
+            | GetQueueRequest::PATH
+            | ListAgentsRequest::PATH
+            | ListConversationsRequest::PATH
+            | SearchArchiveRequest::PATH
+            | GetReportRequest::PATH
+            | GetConversationRequest::PATH
+            | ExplainConversationRequest::PATH
+            | SupervisorServiceGetTranscriptRequest::PATH => {}
+            _ => return Ok(None),
+        }
+        Ok(Some(named))
+    }
+}
+
+impl LeaderHandler {
+    /// Sets the audit log in which staff reads are recorded.
+    #[must_use]
+    pub fn with_audit_log(self, audit: AuditLogSlot) -> Self {
+        let audit = Some(audit);
+        Self { audit, ..self }
+    }
+
+    /// Returns the routing configuration that this replica has adopted.
+    pub(crate) fn adopted_config(&self) -> Option<Arc<RoutingConfig>> {
+        let view = self.handle.view();
+        view.with(|cell, _| cell.state().routing_config().cloned())
+    }
+
+    /// Checks the objects that a staff user's request names, before its handler runs. A limited
+    /// supervisor is refused any `SupervisorService` method that has no rule.
+    pub(crate) async fn authorize_staff_call(&self, call: &ForwardCall) -> Result<(), Refusal> {
+        let principal = call.principal.as_deref();
+        if call.method == AgentActionRequest::PATH && acts_as_self(principal) {
+            let action = request::<AgentActionRequest>(call)?.action;
+            if let Some(Action::Note(note)) = action.and_then(|action| action.request) {
+                let id = validate::conversation(&note.conversation_id)?;
+                check_note_author(&note.agent, &*self.find(id).await?)?;
+            }
+            return Ok(());
+        }
+        let scope = StaffScope::of(principal);
+        if scope.is_unlimited() || !call.method.contains(".SupervisorService/") {
+            return Ok(());
+        }
+        let Some(named) = Named::by(call)? else {
+            return StaffScope::require(false, "this method");
+        };
+        if let Some(id) = &named.conversation {
+            let found = self.find(validate::conversation(id)?).await?;
+            if !scope.covers(self.adopted_config().as_deref(), &found) {
+                return Err(missing(found.id));
+            }
+        }
+        if let Some(agent) = &named.agent {
+            let read = self.read_linearizable(|state| state.routing_config().cloned());
+            let config = read.await?;
+            StaffScope::require(scope.covers_agent(config.as_deref(), agent), "this agent")?;
+        }
+        let may_transfer = named.to_queue.is_none_or(|to| scope.allows_queue(&to));
+        let paused = named.paused_queue;
+        let may_pause = paused.is_none_or(|queue| scope.controls_queue(&queue));
+        StaffScope::require(may_transfer && may_pause, "this queue")
+    }
+
+    /// Checks that the caller may read a conversation, and records the read in the audit log unless
+    /// they handle it.
+    ///
+    /// An agent may read the conversations that they handle or are offered, and the earlier ones of
+    /// those customers. A supervisor may also read those within their limits.
+    ///
+    /// # Errors
+    /// Returns `CONVERSATION_NOT_FOUND` if the caller may not read it.
+    pub(crate) async fn authorize_staff_read(
+        &self,
+        call: &ForwardCall,
+        conversation: &Conversation,
+    ) -> Result<(), Refusal> {
+        let Some(principal) = call.principal.as_deref() else {
+            return Ok(());
+        };
+        if handles(principal, conversation) {
+            return Ok(());
+        }
+        let is_allowed = match principal.role() {
+            Role::Admin | Role::Integration => true,
+            Role::Agent => self.serves_same_customer(principal, conversation),
+            Role::Supervisor => {
+                let scope = StaffScope::of(Some(principal));
+                scope.covers(self.adopted_config().as_deref(), conversation)
+                    || self.serves_same_customer(principal, conversation)
+            }
+            Role::Customer | Role::Unspecified => false,
+        };
+        if !is_allowed {
+            return Err(missing(conversation.id));
+        }
+        let Some(slot) = &self.audit else {
+            return Ok(());
+        };
+        let log = slot.wait().await.upgrade();
+        let event = AuditEvent {
+            group: self.cell.0,
+            principal: principal.label(),
+            address: call.client_address.clone(),
+            action: AuditEvent::action_of(&call.method),
+            target: conversation.id.to_string(),
+            ..AuditEvent::default()
+        };
+        // The log is gone only while the node shuts down.
+        log.ok_or_else(|| not_leader(None))?.record(event).await;
+        Ok(())
+    }
+
+    /// Returns true if the caller handles the open conversation of the same customer.
+    fn serves_same_customer(&self, principal: &Principal, found: &Conversation) -> bool {
+        self.handle.view().with(|cell, _| {
+            let state = cell.state();
+            let customer = state.customer(&found.account, &found.customer);
+            let open = customer.and_then(|customer| state.conversation(customer.open?));
+            open.is_some_and(|open| handles(principal, open))
+        })
+    }
+
+    /// Removes the conversations that are outside `scope`.
+    pub(crate) fn retain_covered(&self, scope: &StaffScope, rows: &mut Vec<ConversationSummary>) {
+        let config = self.adopted_config();
+        rows.retain(|row| {
+            scope.covers_parts(config.as_deref(), (&row.queue, &row.site, &row.agent))
+        });
+    }
+
+    /// Removes the work and the routing decisions that are outside `scope`.
+    pub(crate) fn filter_explanation(&self, scope: &StaffScope, of: &mut ExplainAgentResponse) {
+        if scope.is_unlimited() {
+            return;
+        }
+        of.work.retain(|work| scope.covers_queue(&work.queue));
+        let config = self.adopted_config();
+        self.handle.view().with(|cell, _| {
+            of.routing_decisions.retain(|decision| {
+                let id = validate::conversation(&decision.conversation_id).ok();
+                let found = id.and_then(|id| cell.state().conversation(id));
+                found.is_some_and(|found| scope.covers(config.as_deref(), found))
+            });
+        });
+    }
+
+    /// Requires a limited supervisor's report to be about one queue, site or agent of theirs.
+    pub(crate) fn authorize_report(
+        &self,
+        scope: &StaffScope,
+        request: &GetReportRequest,
+    ) -> Result<(), Refusal> {
+        let name = &request.name;
+        let is_covered = match request.group_by() {
+            ReportDimension::Unspecified | ReportDimension::Queue => scope.covers_queue(name),
+            ReportDimension::Site => scope.covers_site(name),
+            ReportDimension::Agent => scope.covers_agent(self.adopted_config().as_deref(), name),
+            ReportDimension::Channel | ReportDimension::Topic | ReportDimension::Attribute => {
+                scope.is_unlimited()
+            }
+        };
+        let what = "reports that do not name one of your queues, sites or agents";
+        StaffScope::require(is_covered, what)
+    }
+}

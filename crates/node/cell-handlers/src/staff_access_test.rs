@@ -1,0 +1,164 @@
+//! Tests of what agents and limited supervisors can see and change, and of the audit of reads.
+
+use std::sync::{Arc, Mutex};
+
+use ports::{AuditEvent, AuditLog};
+use proto_api::rpc::Rpc;
+use proto_api::v1::agent_session_request::Request as Action;
+use proto_api::v1::agent_session_response::Response as AgentResponse;
+use proto_api::v1::*;
+use proto_internal::raft::v1::AgentActionRequest;
+use tokio::sync::SetOnce;
+
+use super::test_cell::TestCell;
+use super::test_clients::*;
+
+const MISSING: Option<ErrorReason> = Some(ErrorReason::ConversationNotFound);
+const DENIED: Option<ErrorReason> = Some(ErrorReason::PermissionDenied);
+
+#[derive(Default)]
+struct Recorded(Mutex<Vec<AuditEvent>>);
+
+#[async_trait::async_trait]
+impl AuditLog for Recorded {
+    async fn record(&self, event: AuditEvent) {
+        self.0.lock().unwrap().push(event);
+    }
+}
+
+fn agent(name: &str) -> Principal {
+    Principal {
+        role: Role::Agent.into(),
+        name: name.into(),
+        agent: name.into(),
+        ..Principal::default()
+    }
+}
+
+fn supervisor(sites: &[&str], queues: &[&str]) -> Principal {
+    Principal {
+        role: Role::Supervisor.into(),
+        name: "mia".into(),
+        sites: sites.iter().map(ToString::to_string).collect(),
+        queues: queues.iter().map(ToString::to_string).collect(),
+        ..Principal::default()
+    }
+}
+
+/// Gives `ana` a conversation in the queue `help` at the site `fra`, and returns its ID.
+async fn assigned_to_ana(node: &TestCell) -> (TestAgent, String) {
+    let mut ana = TestAgent::log_in(node, "ana", "device").await;
+    let opened = open_conversation(node, "o1", "li", "hello").await;
+    let offer = until!(ana.next(), AgentResponse::Offer(offer) => offer);
+    ana.accept("a1", &offer);
+    until!(ana.next(), AgentResponse::Conversation(assigned) => assigned);
+    (ana, opened.conversation_id)
+}
+
+async fn refusal<R: Rpc>(node: &TestCell, caller: &Principal, request: R) -> Option<ErrorReason> {
+    let result = node.call_as(Some(caller.clone()), request).await;
+    result.err().map(|refused| refused.reason())
+}
+
+fn transcript(id: &str) -> SupervisorServiceGetTranscriptRequest {
+    SupervisorServiceGetTranscriptRequest {
+        conversation_id: id.into(),
+        ..Default::default()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn agent_cannot_read_or_annotate_the_conversation_of_another() {
+    let node = TestCell::start().await;
+    let (_ana, id) = assigned_to_ana(&node).await;
+    let earlier = ListEarlierConversationsRequest {
+        conversation_id: id.clone(),
+        page_size: 0,
+    };
+    for (caller, expected) in [(agent("ana"), None), (agent("bo"), MISSING)] {
+        assert_eq!(refusal(&node, &caller, transcript(&id)).await, expected);
+        assert_eq!(refusal(&node, &caller, earlier.clone()).await, expected);
+    }
+    let note = Action::Note(AddNoteRequest {
+        agent: "bo".into(),
+        session: 1,
+        request_id: "n1".into(),
+        conversation_id: id,
+        text: "refund approved".into(),
+        ..AddNoteRequest::default()
+    });
+    let action = Some(AgentSessionRequest {
+        request: Some(note),
+    });
+    let refused = refusal(&node, &agent("bo"), AgentActionRequest { action }).await;
+    assert_eq!(refused, MISSING);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_reads_by_staff_who_do_not_handle_the_conversation_are_audited() {
+    let mut node = TestCell::start().await;
+    let recorded = Arc::new(Recorded::default());
+    let log: Arc<dyn AuditLog> = recorded.clone();
+    let slot = Arc::new(SetOnce::new_with(Some(Arc::downgrade(&log))));
+    node.leader = node.leader.clone().with_audit_log(slot);
+    let (_ana, id) = assigned_to_ana(&node).await;
+    for caller in [agent("ana"), supervisor(&[], &[])] {
+        assert_eq!(refusal(&node, &caller, transcript(&id)).await, None);
+    }
+    let expected = AuditEvent {
+        group: 1,
+        principal: "user:mia".into(),
+        action: "SupervisorService.GetTranscript".into(),
+        target: id,
+        ..AuditEvent::default()
+    };
+    assert_eq!(*recorded.0.lock().unwrap(), [expected]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn limited_supervisor_sees_only_their_sites_and_queues() {
+    let node = TestCell::start().await;
+    let (_ana, id) = assigned_to_ana(&node).await;
+    let cases = [
+        (supervisor(&["fra"], &[]), true),
+        (supervisor(&[], &["help"]), true),
+        (supervisor(&["sha"], &[]), false),
+        (supervisor(&["fra"], &["sales"]), false),
+    ];
+    for (caller, sees) in cases {
+        let refused = refusal(&node, &caller, transcript(&id)).await;
+        assert_eq!(refused, MISSING.filter(|_| !sees));
+        let listed = node.call_as(Some(caller.clone()), ListConversationsRequest::default());
+        assert_eq!(listed.await.unwrap().conversations.len(), usize::from(sees));
+        let listed = node.call_as(Some(caller.clone()), ListAgentsRequest::default());
+        assert_eq!(listed.await.unwrap().agents.is_empty(), !sees);
+        let agent = "ana".to_owned();
+        let refused = refusal(&node, &caller, GetAgentRequest { agent }).await;
+        assert_eq!(refused, DENIED.filter(|_| !sees));
+        let refused = refusal(&node, &caller, GetReportRequest::default()).await;
+        assert_eq!(refused, DENIED);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn limited_supervisor_changes_only_their_sites_and_queues() {
+    let node = TestCell::start().await;
+    let (_ana, id) = assigned_to_ana(&node).await;
+    let end = EndConversationRequest {
+        conversation_id: id,
+        request_id: "s1".into(),
+        supervisor: "mia".into(),
+        reason: "abuse".into(),
+    };
+    let pause = PauseQueueRequest {
+        queue: "help".into(),
+        request_id: "s2".into(),
+        supervisor: "mia".into(),
+        reason: "maintenance".into(),
+    };
+    let (outsider, owner) = (supervisor(&["sha"], &["help"]), supervisor(&[], &["help"]));
+    assert_eq!(refusal(&node, &outsider, end.clone()).await, MISSING);
+    assert_eq!(refusal(&node, &outsider, pause.clone()).await, DENIED);
+    assert_eq!(refusal(&node, &owner, end).await, None);
+    assert_eq!(refusal(&node, &owner, pause).await, None);
+}
