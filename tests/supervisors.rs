@@ -143,7 +143,10 @@ async fn requeue_and_transfer_move_conversation(
     supervisor.requeue_conversation(tester.requeue(&id)).await?;
     let gone = next_event!(ana, AgentSessionEvent::Removed(gone) => gone);
     assert_eq!(gone.conversation_id, id);
-    assert!(gone.reason.contains("mia, zu langsam"), "{gone:?}");
+    assert!(
+        gone.reason.contains("system:recovery, zu langsam"),
+        "{gone:?}"
+    );
     let failed = ana.reply(&id, epoch, "Einen Moment").await;
     let failed = failed.expect_err("ana is no longer the assignee");
     assert_eq!(failed.error.reason, ErrorReason::StaleOwnerEpoch);
@@ -302,10 +305,10 @@ async fn agent_sees_supervisor_status_change(
     };
     assert_eq!(
         (own.status_set_by.as_str(), own.status_set_reason.as_str()),
-        ("mia", "neues Produkt")
+        ("system:recovery", "neues Produkt")
     );
     let explained = tester.run("agent explain ana").await?;
-    let expected = "mia set ana to not ready";
+    let expected = "system:recovery set ana to not ready";
     assert!(explained.stdout.contains(expected), "{}", explained.stdout);
     assert!(
         explained
@@ -376,7 +379,7 @@ async fn cli_explains_and_requires_confirmation(
         "In its home cell c1, no eligible agent is available.",
         "It requires skill help 1, language de 3; 2 agents eligible, 2 logged in to cell c1.",
         "not ready: Mittag",
-        "not ready: Schulung, set by mia",
+        "not ready: Schulung, set by system:recovery",
         "try: antiphon agent list",
     ] {
         assert!(

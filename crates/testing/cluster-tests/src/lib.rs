@@ -14,6 +14,7 @@ mod archive_limits;
 mod archive_lost;
 mod archive_repair;
 mod archiving;
+mod audit_log;
 mod control_lost;
 mod conversations;
 mod credentials;

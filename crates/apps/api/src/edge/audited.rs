@@ -22,7 +22,6 @@ const TARGET_FIELDS: &[&str] = &[
     "conversation_id",
     "name",
     "id",
-    "endpoint_id",
     "webhook_id",
     "agent",
     "queue",
@@ -32,10 +31,10 @@ const TARGET_FIELDS: &[&str] = &[
 ];
 /// The other fields that are recorded.
 const DETAIL_FIELDS: &[&str] = &[
-    "delivery_id",
     "disabled",
     "dry_run",
     "duration_ms",
+    "event_id",
     "event_types",
     "expected_version",
     "filter",

@@ -1,0 +1,62 @@
+//! Tests that actions and reads reach the audit log of a running cluster.
+
+use std::time::Duration;
+
+use audit::v1::{AuditEntry, ListAuditEntriesRequest};
+use client::Client;
+use client::api::{GetConversationRequest, OpenRequest, PauseQueueRequest};
+use platform::memory;
+use tokio::time::{sleep, timeout};
+
+use crate::conversations::{WAIT, client_of, formed};
+
+async fn entries(client: &Client, action: &str) -> Vec<AuditEntry> {
+    let request = ListAuditEntriesRequest {
+        action: action.to_owned(),
+        ..ListAuditEntriesRequest::default()
+    };
+    client.call(request).await.unwrap().entries
+}
+
+#[tokio::test(start_paused = true)]
+async fn supervisor_action_and_staff_read_are_recorded_without_free_text() {
+    let env = memory::env(361);
+    let dev = formed(&env, false).await;
+    let client = client_of(&env, &dev.api_addresses());
+    let open = OpenRequest {
+        account: "web-us".to_owned(),
+        customer: "zoe".to_owned(),
+        queue: "travel-en".to_owned(),
+        ..OpenRequest::default()
+    };
+    let id = client.customer().open(open).await.unwrap().conversation_id;
+    let pause = PauseQueueRequest {
+        queue: "travel-en".to_owned(),
+        reason: "confidential".to_owned(),
+        ..PauseQueueRequest::default()
+    };
+    client.call(pause).await.unwrap();
+    // The entry commits with the pause in every cell, and is listed once.
+    let paused = entries(&client, "PauseQueue").await;
+    let facts =
+        |entry: &AuditEntry| format!("{} {} {}", entry.principal, entry.target, entry.outcome);
+    let listed: Vec<_> = paused.iter().map(facts).collect();
+    assert_eq!(listed, ["user:system:recovery travel-en OK"]);
+    assert!(!format!("{paused:?}").contains("confidential"));
+
+    let get = GetConversationRequest {
+        conversation_id: id.clone(),
+    };
+    client.call(get).await.unwrap();
+    let flushed = async {
+        loop {
+            if let Some(read) = entries(&client, "GetConversation").await.pop() {
+                return read;
+            }
+            sleep(Duration::from_millis(250)).await;
+        }
+    };
+    let read = timeout(WAIT, flushed).await.expect("the buffer is flushed");
+    assert_eq!(facts(&read), format!("user:system:recovery {id} OK"));
+    dev.shutdown().await;
+}
