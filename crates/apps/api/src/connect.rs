@@ -19,7 +19,7 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, Either};
 use futures::stream;
 use http_body_util::BodyExt as _;
-use prost_reflect::{DescriptorPool, MethodDescriptor};
+use prost_reflect::{DescriptorPool, MessageDescriptor, MethodDescriptor};
 use proto_api::rpc::Schema;
 use requests::errors::{field_invalid, internal, status};
 use tonic::codegen::http::header::{ALLOW, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
@@ -227,11 +227,18 @@ fn to_grpc(
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     parts.version = Version::HTTP_2;
     parts.extensions.insert(crate::grpc_web::HalfDuplex);
-    let (input, limit) = (
-        method.input(),
-        crate::server::receive_limit(parts.uri.path()),
-    );
-    let body = match streaming {
+    let limit = crate::server::receive_limit(parts.uri.path());
+    let body = request_body(body, (method.input(), limit), (encoding, streaming));
+    Ok(Request::from_parts(parts, body))
+}
+
+/// Translates a body with `input` messages of at most `limit` bytes as it is read.
+fn request_body(
+    body: AxumBody,
+    (input, limit): (MessageDescriptor, usize),
+    (encoding, streaming): (Encoding, bool),
+) -> AxumBody {
+    match streaming {
         false => AxumBody::from_stream(stream::once(async move {
             let message = messages::read_whole(body, limit).await?;
             Ok::<_, Status>(envelope(0, &encoding.decode(&input, message)?))
@@ -251,8 +258,7 @@ fn to_grpc(
                 }
             },
         )),
-    };
-    Ok(Request::from_parts(parts, body))
+    }
 }
 
 /// Returns the failure that gRPC headers or trailers report, if any.

@@ -638,29 +638,42 @@ pub(crate) async fn build_node(
         services: context,
         live: deps.live,
     });
+    let parts = (inner.proposer, inner.node_status, inner.control_sync);
+    let local = (storage.dir, storage.guard, listeners.advertised);
+    let aggregator = client_services.aggregator;
+    spawn_tasks((config, env), &running, (control, aggregator), parts, local);
+    Ok(running)
+}
+
+/// Spawns the background tasks of a node whose components have all been built.
+fn spawn_tasks(
+    (config, env): (&Config, &Env),
+    running: &Arc<RunningNode>,
+    (control, aggregator): (ControlPlane, Arc<StatusAggregator>),
+    (proposer, node_status, control_sync): (Proposer, Arc<NodeStatus>, ControlSync),
+    (dir, guard, advertised): (std::path::PathBuf, RollbackGuard, AdvertisedAddresses),
+) {
     let reconciler = Reconciler {
         env: env.clone(),
         group: control.group.clone(),
-        proposer: inner.proposer,
-        cells: inner.cells,
+        proposer,
+        cells: running.cells.clone(),
         identity: running.identity.clone(),
-        advertised: listeners.advertised.clone(),
+        advertised: advertised.clone(),
         directory: control.directory.clone(),
-        dir: storage.dir,
+        dir,
         bootstrap: control.bootstrap.clone(),
         memo: ReconcilerState::default(),
     };
     let token = running.stop.token().clone();
-    let observations = inner.node_status.observations.clone();
-    let aggregator = client_services.aggregator;
+    let observations = node_status.observations.clone();
     let watching = aggregator.watch_peers(observations.clone(), control.profile, token.clone());
     env.edge.spawn("peer monitor", watching).detach();
-    spawn_conflict_watcher((config, env), &running, storage.guard);
-    spawn_site_monitor(env, &running, &reconciler.proposer, &inner.node_status);
+    spawn_conflict_watcher((config, env), running, guard);
+    spawn_site_monitor(env, running, &reconciler.proposer, &node_status);
     env.raft.spawn("reconcile", reconciler.run(token)).detach();
-    let watcher_deps = (inner.forwarder, (inner.control_sync, observations));
-    spawn_control_watchers(env, &running, control, listeners.advertised, watcher_deps);
-    Ok(running)
+    let watcher_deps = (running.forwarder.clone(), (control_sync, observations));
+    spawn_control_watchers(env, running, control, advertised, watcher_deps);
 }
 
 /// Spawns the task that applies reloaded configuration to the running node.

@@ -20,6 +20,8 @@ mod drain;
 mod introspect;
 mod keys;
 mod metrics;
+#[cfg(test)]
+mod reference_test;
 mod services;
 mod start;
 

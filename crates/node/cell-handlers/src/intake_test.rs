@@ -128,10 +128,9 @@ async fn attributes_and_history_select_the_queue() {
         let mut to = |queue: &str, words: IntakeCriteria| {
             let queue: types::ids::QueueId = queue.parse().expect("valid name");
             config.queues.insert(queue.clone(), help.clone());
-            config.intake.push(IntakeRule {
-                criteria: Some(Box::new(words)),
-                ..IntakeRule::catch_all(queue)
-            });
+            let mut rule = IntakeRule::catch_all(queue);
+            rule.criteria = Some(Box::new(words));
+            config.intake.push(rule);
         };
         let level = ("level".to_owned(), vec!["gold".to_owned()]);
         let region = ("region".to_owned(), vec!["fra".to_owned()]);

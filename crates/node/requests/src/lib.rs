@@ -18,8 +18,6 @@ pub mod methods;
 pub mod metrics;
 pub mod normalize;
 pub mod record_calls;
-#[cfg(test)]
-mod reference_test;
 pub mod validate;
 
 /// The Raft group ID of the control group.

@@ -212,8 +212,7 @@ pub fn table() -> Vec<MetricDesc> {
         ARCHIVE_BYTES,
         ARCHIVE_COMPLETE,
     ];
-    let mut table = Vec::new();
-    for part in [
+    [
         &node[..],
         &store,
         &rpc,
@@ -223,10 +222,8 @@ pub fn table() -> Vec<MetricDesc> {
         contact_center::METRICS,
         &OUTBOUND,
         process::METRICS,
-    ] {
-        table.extend_from_slice(part);
-    }
-    table
+    ]
+    .concat()
 }
 
 /// Adds the engine's instruments to a node's registry, and returns it.

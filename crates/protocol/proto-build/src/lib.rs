@@ -139,7 +139,7 @@ fn rpc_impl(method: &MethodDescriptor, path: &str) -> String {
 }
 
 /// Returns the fields of `RpcInfo` that come from the `access` option, or `None` if the option is
-/// missing or admits nobody.
+/// missing or admits no caller.
 fn access(pool: &DescriptorPool, method: &MethodDescriptor) -> Option<String> {
     let extension = pool.get_extension_by_name(&format!("{API_PACKAGE}.access"))?;
     let option = method.options().get_extension(&extension).into_owned();

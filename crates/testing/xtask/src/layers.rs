@@ -198,17 +198,22 @@ pub struct PureCrates {
 /// replica.
 pub const PURE: &[PureCrates] = &[
     PureCrates {
-        crates: &["types", "acd", "topology"],
+        crates: &["types", "acd", "topology", "records"],
         allowed: &[
+            "archery",
             "caseless",
             "mutants",
+            "records",
+            "rpds", // only its ordered maps are used
             "serde",
             "serde_core",
             "serde_derive",
+            "smallvec",
             "suggest",
             "thiserror",
             "thiserror-impl",
             "tinyvec",
+            "triomphe",
             "types",
             "unicode-normalization",
             "unicode-text",
@@ -219,6 +224,7 @@ pub const PURE: &[PureCrates] = &[
         crates: &["codec"],
         allowed: &[
             "acd",
+            "archery",
             "arrayvec",
             "blake3",
             "bytes",
@@ -238,10 +244,13 @@ pub const PURE: &[PureCrates] = &[
             "prost-derive",
             "proto-api",
             "proto-internal",
+            "records",
+            "rpds", // only its ordered maps are used
             "serde",
             "serde_core",
             "serde_derive",
             "serde_spanned",
+            "smallvec",
             "suggest",
             "thiserror",
             "thiserror-impl",
@@ -252,6 +261,7 @@ pub const PURE: &[PureCrates] = &[
             "toml_parser",
             "toml_writer",
             "topology",
+            "triomphe",
             "types",
             "unicode-normalization",
             "unicode-text",

@@ -42,19 +42,14 @@ pub fn action_error(error: &CellActionError) -> Refusal {
 /// Converts an ACD refusal into the refusal that the client receives.
 pub fn acd_refusal(refused: &Domain) -> Refusal {
     let build = |reason| refusal(reason, refused.to_string());
+    let about = |reason, id: &dyn std::fmt::Display| build(reason).with("conversation", id);
     match refused {
-        Domain::ConversationNotFound { conversation } => {
-            build(R::ConversationNotFound).with("conversation", conversation)
-        }
-        Domain::ConversationClosed { conversation } => {
-            build(R::ConversationClosed).with("conversation", conversation)
-        }
+        Domain::ConversationNotFound { conversation: id } => about(R::ConversationNotFound, id),
+        Domain::ConversationClosed { conversation: id } => about(R::ConversationClosed, id),
         Domain::WrongState {
             conversation,
             state,
-        } => build(R::WrongState)
-            .with("conversation", conversation)
-            .with("state", state),
+        } => about(R::WrongState, conversation).with("state", state),
         Domain::MessageEmpty
         | Domain::MessageTooLarge { .. }
         | Domain::ScoreOutOfRange { .. }

@@ -392,21 +392,12 @@ fn run_with_coverage(
     coverage: &mut Coverage,
 ) -> (TestAcd, Vec<Entry>, Vec<Applied>) {
     let mut acd = TestAcd::with(|config| *config = random_config(4));
-    let first = Entry {
-        at: CellTime(1_000_000),
-        wall_ms: 1_700_001_000_000,
-        command: Command::ActivateRoutingConfig(VersionedRoutingConfig {
-            version: RoutingConfigVersion(1),
-            config: std::sync::Arc::new(random_config(4)),
-        }),
-        txn: None,
-    };
     acd.cell = Cell::new(CELL);
     acd.index = 0;
     let mut checker = InvariantChecker::new(acd.state());
     let mut log = Vec::new();
     let mut applied = Vec::new();
-    let mut next = Some(first);
+    let mut next = Some(first_entry());
     let many_configs = steps.first().is_some_and(|step| step.b.is_multiple_of(4));
     let mut originals: Vec<Option<OriginalRequest>> = Vec::new();
     for step in steps {
@@ -596,4 +587,17 @@ fn every_queue_drains_when_all_agents_are_ready() {
             Ok(())
         })
         .unwrap();
+}
+
+/// Returns the entry that activates the first routing configuration.
+fn first_entry() -> Entry {
+    Entry {
+        at: CellTime(1_000_000),
+        wall_ms: 1_700_001_000_000,
+        command: Command::ActivateRoutingConfig(VersionedRoutingConfig {
+            version: RoutingConfigVersion(1),
+            config: std::sync::Arc::new(random_config(4)),
+        }),
+        txn: None,
+    }
 }

@@ -160,6 +160,10 @@ fn impurities(file: &TextFile, code: &RustCode, found: &mut Found) {
     }
 }
 
+/// The one allowed query. Nodes skip TLS on an in-process network, because TLS draws randomness that
+/// the simulation cannot control.
+const TLS_PROBE: &str = "is_in_process";
+
 /// Reports `(&self) -> bool` methods on platform traits. A node must not be able to detect whether
 /// its environment is real, or it could behave differently in the simulation.
 fn environment_probes(file: &TextFile, code: &RustCode, found: &mut Found) {
@@ -179,7 +183,10 @@ fn environment_probes(file: &TextFile, code: &RustCode, found: &mut Found) {
             trait_depth = None;
         }
         let next = code.tokens[at..].iter().map(|next| next.text.as_str());
-        if trait_depth.is_some() && next.take(signature.len()).eq(signature) {
+        let is_exempt = code.tokens[..at]
+            .last()
+            .is_some_and(|name| name.text == TLS_PROBE);
+        if trait_depth.is_some() && !is_exempt && next.take(signature.len()).eq(signature) {
             let text = "a boolean query on a platform trait lets a node detect the simulation: inject the \
              behavior that differs instead";
             found.push((token.line, "simulation-detection", text.to_owned()));

@@ -15,6 +15,7 @@ pub const NON_NODE_CRATES: &[&str] = &[
     "crates/apps/cli/",
     "crates/apps/cli-kit/",
     "crates/base/mutants/",
+    "crates/protocol/proto-build/",
     "crates/routing/whatif/",
     "crates/testing/",
 ];

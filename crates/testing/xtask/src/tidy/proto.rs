@@ -14,6 +14,7 @@ const NON_DECLARATIONS: &[&str] = &[
     "import",
     "option",
     "reserved",
+    "extend ",
     "extensions",
     "}",
     "]",
@@ -53,7 +54,8 @@ fn declares(line: &str) -> bool {
 /// Returns true if `line` ends a statement. A field or RPC may span several lines.
 fn ends_statement(line: &str) -> bool {
     let code = line.split("//").next().unwrap_or("").trim_end();
-    code.ends_with([';', '{', '}'])
+    // The fields of an option's value belong to the option's statement.
+    code.ends_with([';', '{', '}']) && !code.ends_with("= {")
 }
 
 #[cfg(test)]

@@ -43,7 +43,7 @@ pub(super) struct Budget {
 }
 
 impl Budget {
-    /// Returns the budget of `caller`. Anybody can get visitor tokens, so visitors also count
+    /// Returns the budget of `caller`. Any client can get visitor tokens, so visitors also count
     /// against their address, as anonymous callers do.
     pub(super) fn of(caller: &Caller) -> Self {
         let network = caller.address.map(network_of);

@@ -1,18 +1,30 @@
 //! Generates `docs/reference/api.md` and `errors.md` from the protobuf descriptors.
 
 use prost_reflect::{DescriptorPool, EnumDescriptor, FieldDescriptor, FileDescriptor, Kind};
-use proto_api::v1::ErrorReason;
+use proto_api::rpc::Schema;
+use proto_api::v1::{ErrorReason, Role};
 use testkit::reference::{assert_page, table_cell};
 
 const GENERATED: &str =
-    "<!-- Generated from proto/antiphon by `UPDATE_DOCS=1 cargo test -p requests reference`. -->";
+    "<!-- Generated from proto/antiphon by `UPDATE_DOCS=1 cargo test -p server reference`. -->";
+static SCHEMAS: [&Schema; 5] = [
+    &proto_api::v1::SCHEMA,
+    &auth::v1::SCHEMA,
+    &cluster_keys::v1::SCHEMA,
+    &audit::v1::SCHEMA,
+    &webhooks::v1::SCHEMA,
+];
 const ERROR_REASON: &str = "antiphon.api.v1.ErrorReason";
 /// The descriptor path of a file's `package` statement.
 const PACKAGE_PATH: &[i32] = &[2];
 
 #[test]
 fn api_page_is_current() {
-    let pool = DescriptorPool::decode(proto_api::DESCRIPTORS).unwrap();
+    let mut pool = DescriptorPool::new();
+    for schema in SCHEMAS {
+        pool.decode_file_descriptor_set(schema.descriptors).unwrap();
+    }
+    let is_own = |name: &str| name.starts_with("antiphon.");
     let common = pool.get_file_by_name("antiphon/api/v1/common.proto");
     let intro = comment(&common.unwrap(), PACKAGE_PATH);
     let mut page = format!("# API reference\n\n{GENERATED}\n\n{intro}\n\n## Services\n");
@@ -32,10 +44,14 @@ fn api_page_is_current() {
                 link(method.output().full_name()),
                 comment(&file, method.path()),
             );
+            page += &access(&format!("/{}/{}", service.full_name(), method.name()));
         }
     }
     page += "\n## Messages\n";
-    for message in pool.all_messages().filter(|one| !one.is_map_entry()) {
+    for message in pool
+        .all_messages()
+        .filter(|one| is_own(one.full_name()) && !one.is_map_entry())
+    {
         let about = comment(&message.parent_file(), message.path());
         page += &format!("\n### {}\n\n{about}\n", short_name(message.full_name()));
         if message.fields().len() > 0 {
@@ -44,7 +60,11 @@ fn api_page_is_current() {
         }
     }
     page += "\n## Enums\n";
-    page.extend(pool.all_enums().map(|one| enum_section(&one)));
+    page.extend(
+        pool.all_enums()
+            .filter(|one| is_own(one.full_name()))
+            .map(|one| enum_section(&one)),
+    );
     assert_page("api.md", &page);
 }
 
@@ -59,7 +79,7 @@ fn errors_page_is_current() {
         comment(&file, reasons.path())
     );
     for value in reasons.values() {
-        let code = crate::errors::code(ErrorReason::try_from(value.number()).unwrap());
+        let code = requests::errors::code(ErrorReason::try_from(value.number()).unwrap());
         page += &format!(
             "| `{}` | {code:?} ({}) | {} |\n",
             value.name().trim_start_matches("ERROR_REASON_"),
@@ -68,6 +88,17 @@ fn errors_page_is_current() {
         );
     }
     assert_page("errors.md", &page);
+}
+
+/// Describes who may call the RPC with this path.
+fn access(path: &str) -> String {
+    let mut rpcs = SCHEMAS.iter().flat_map(|schema| schema.rpcs);
+    let rpc = rpcs.find(|rpc| rpc.path == path).unwrap();
+    let role = |role: &Role| role.as_str_name()["ROLE_".len()..].to_lowercase();
+    let mut callers: Vec<_> = rpc.roles.iter().map(role).collect();
+    callers.extend(rpc.public.then(|| "no credential needed".to_owned()));
+    callers.extend((!rpc.scope.is_empty()).then(|| format!("API key with `{}`", rpc.scope)));
+    format!("\nAccess: {}.\n", callers.join(", "))
 }
 
 fn field_row(field: &FieldDescriptor) -> String {
@@ -117,7 +148,9 @@ fn link(full_name: &str) -> String {
 }
 
 fn short_name(full_name: &str) -> &str {
-    full_name.trim_start_matches("antiphon.api.v1.")
+    full_name
+        .trim_start_matches("antiphon.api.v1.")
+        .trim_start_matches("antiphon.")
 }
 
 /// Returns the comment above the element at `path`.
