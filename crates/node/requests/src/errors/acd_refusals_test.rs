@@ -435,6 +435,11 @@ fn seventh_cases() -> Vec<Case> {
             R::ConversationFull,
             &["conversation", "limitBytes", "limitEntries"],
         ),
+        (
+            Domain::Txn(records::TxnError::QuotaExceeded { limit: 1 }),
+            R::RecordQuotaExceeded,
+            &["limitBytes"],
+        ),
     ]
 }
 
@@ -486,6 +491,7 @@ fn case_index(refused: &Domain) -> usize {
         Domain::ContractFull { .. } => 41,
         Domain::TeamOrSkillNotFound { .. } => 42,
         Domain::ConversationFull { .. } => 43,
+        Domain::Txn(_) => 44,
     }
 }
 
