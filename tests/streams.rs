@@ -144,7 +144,7 @@ async fn ten_thousand_idle_streams_fit_memory_budget() -> anyhow::Result<()> {
     let before = resident_mib(&cluster)?;
     let mut held = Vec::new();
     for connection in 0..IDLE_STREAMS / STREAMS_PER_CONNECTION {
-        let channel = raw::connect(&cluster.nodes[0].api).await?;
+        let channel = raw::connect_with_window(&cluster.nodes[0].api, 1 << 20).await?;
         let first = connection * STREAMS_PER_CONNECTION % ids.len();
         let here = &ids[first..first + STREAMS_PER_CONNECTION];
         let opening = here

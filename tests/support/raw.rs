@@ -24,9 +24,15 @@ const WINDOW_BYTES: u32 = 65_535;
 
 /// Connects to one node of this test's cluster, as an admin.
 pub async fn connect(address: &str) -> anyhow::Result<AuthChannel> {
+    connect_with_window(address, WINDOW_BYTES).await
+}
+
+/// Connects with a connection window of `bytes`. The window also limits how many small frames the
+/// HTTP/2 library buffers for streams that are not being read.
+pub async fn connect_with_window(address: &str, bytes: u32) -> anyhow::Result<AuthChannel> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))?
         .initial_stream_window_size(WINDOW_BYTES)
-        .initial_connection_window_size(WINDOW_BYTES);
+        .initial_connection_window_size(bytes);
     let token = admin_token().context("this test has no cluster")?;
     Ok(with_token(endpoint.connect().await?, &token))
 }

@@ -142,6 +142,10 @@ where
         };
         return response(JSON, schemas.openapi.get_or_init(document).clone());
     }
+    let request = match content_type(request.headers()).starts_with("application/connect+") {
+        true => request,
+        false => messages::prefetch(request).await,
+    };
     let Some(method) = schemas.method(request.uri().path()) else {
         let message = format!("no RPC has this path; {OPENAPI_PATH} lists the RPCs");
         return errors::protocol_error(StatusCode::NOT_FOUND, &message);

@@ -88,6 +88,7 @@ async fn unknown_paths_share_one_label() {
     for path in ["/a", "/b/c", "/antiphon.api.v1.ConversationService/Nothing"] {
         let request = http::Request::builder()
             .version(http::Version::HTTP_2)
+            .header("content-type", "application/grpc")
             .uri(path);
         let request = request
             .body(tonic::body::Body::empty())

@@ -598,7 +598,7 @@ mod tests {
         let expected = "dev init serve join token key recover login logout whoami context user \
          api-key secret status verify preflight routing intents queue agent shift \
          conversation site node spool layout drill cell replay webhook event config \
-         log whatif report support-bundle completion man version";
+         log whatif report audit support-bundle completion man version";
         assert_eq!(names.join(" "), expected);
     }
 

@@ -214,15 +214,38 @@ impl From<CallError> for CliError {
     }
 }
 
+/// The next step after a command whose outcome is unknown.
+const REPEAT: &str = "antiphon status, then the same command again";
+
+impl CliError {
+    /// Drops the advice to pass `--request-id` if the command that failed has no such flag.
+    pub fn for_command_line(self, words: impl Iterator<Item = std::ffi::OsString>) -> Self {
+        let hint = self.hint.as_deref().unwrap_or_default();
+        if !hint.starts_with(&format!("{REPEAT} with --request-id")) {
+            return self;
+        }
+        let mut command = <crate::args::Cli as clap::CommandFactory>::command();
+        for word in words {
+            command = command.find_subcommand(&word).cloned().unwrap_or(command);
+        }
+        let has_flag = command
+            .get_arguments()
+            .any(|flag| flag.get_long() == Some("request-id"));
+        if has_flag {
+            self
+        } else {
+            self.with_hint(REPEAT)
+        }
+    }
+}
+
 /// Returns a suggested command that uses the error's metadata, such as the name of the queue or
 /// agent.
 fn hint_from_metadata(error: &CallError) -> Option<String> {
     let metadata = |key: &str| error.metadata.get(key).cloned();
     if error.kind == CallErrorKind::OutcomeUnknown {
         let id = metadata(REQUEST_ID)?;
-        return Some(format!(
-            "antiphon status, then the same command again with --request-id {id}"
-        ));
+        return Some(format!("{REPEAT} with --request-id {id}"));
     }
     match error.reason {
         ErrorReason::QueuePaused | ErrorReason::QueueNotPaused
@@ -470,6 +493,15 @@ mod tests {
             next(&unknown),
             "antiphon status, then the same command again with --request-id r-7"
         );
+        let after = |line: &str| {
+            let words = line.split(' ').map(Into::into);
+            CliError::from(unknown.clone())
+                .for_command_line(words)
+                .hint
+                .unwrap()
+        };
+        assert_eq!(after("antiphon user disable bob"), REPEAT);
+        assert!(after("antiphon queue pause help").ends_with("--request-id r-7"));
         assert_eq!(CliError::from(unknown).exit, Exit::TimedOut);
     }
 

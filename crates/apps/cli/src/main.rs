@@ -88,6 +88,7 @@ fn main() -> ExitCode {
     let code = match run(cli, terminal) {
         Ok(exit) => exit,
         Err(failure) => {
+            let failure = failure.for_command_line(std::env::args_os());
             eprint!("{}", failure.render(terminal.for_stderr()));
             failure.exit
         }

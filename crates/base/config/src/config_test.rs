@@ -177,6 +177,9 @@ fn reloadable_keys_are_marked_live_in_default_toml() {
     assert_eq!(
         live,
         [
+            "records.cell_quota_mib",
+            "records.control_quota_mib",
+            "audit.retention_days",
             "limits.connections",
             "limits.connection_age_s",
             "drain.deadline_ms",

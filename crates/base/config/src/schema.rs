@@ -84,7 +84,10 @@ mod tests {
         {
             for word in *choices {
                 let text = format!("[site]\nname = \"fra\"\n[{section}]\n{key} = \"{word}\"\n");
-                let config: Config = toml::from_str(&text).unwrap();
+                let mut config: Config = toml::from_str(&text).unwrap();
+                if config.tls.api == "files" {
+                    (config.tls.cert_file, config.tls.key_file) = ("c.pem".into(), "k.pem".into());
+                }
                 assert_eq!(config.problems(), [], "{section}.{key} = {word}");
             }
         }

@@ -312,6 +312,7 @@ impl StatsWatcher {
             interval_ms: self.every_ms,
             include_agents: self.agents,
         };
+        let request = self.core.request(request);
         let time_limit = self.core.options.attempt_timeout;
         let error = match timeout(time_limit, stub.watch_realtime_stats(request)).await {
             Ok(Ok(answer)) => {

@@ -144,3 +144,17 @@ async fn openapi_document_has_every_rpc_and_resolves_its_references() {
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn refusal_waits_for_a_short_body_but_not_for_a_stalled_one() {
+    for (delay_ms, waited_ms) in [(100, 100), (60_000, 500)] {
+        let started = tokio::time::Instant::now();
+        let body = stream::once(async move {
+            tokio::time::sleep(std::time::Duration::from_millis(delay_ms)).await;
+            Ok::<_, Infallible>("{}")
+        });
+        let request = post(SEND, JSON).header("authorization", "x");
+        assert_eq!(call(request, AxumBody::from_stream(body)).await.0, 429);
+        assert_eq!(started.elapsed().as_millis(), waited_ms);
+    }
+}

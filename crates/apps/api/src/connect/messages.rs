@@ -1,6 +1,7 @@
 //! Converts messages between JSON and protobuf, and splits streams into messages.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use futures::{StreamExt as _, stream};
 use http_body_util::BodyExt as _;
 use prost::Message as _;
 use prost_reflect::{DynamicMessage, MessageDescriptor, SerializeOptions};
@@ -15,6 +16,9 @@ use tonic::service::AxumBody;
 pub(super) const PREFIX_BYTES: usize = 5;
 /// The flag of the envelope that ends a Connect stream.
 pub(super) const END_STREAM: u8 = 0b10;
+/// How much of a unary request is read before its credential is checked, and for how long.
+const PREFETCH_BYTES: usize = 16 * 1024;
+const PREFETCH_WAIT: std::time::Duration = std::time::Duration::from_millis(500);
 /// Maximum number of characters quoted from a JSON parser's error, which can contain input.
 const PARSE_ERROR_CHARS_MAX: usize = 200;
 
@@ -104,6 +108,25 @@ pub(super) fn envelope(flags: u8, message: &[u8]) -> Bytes {
     framed.put_u32(message.len() as u32);
     framed.put_slice(message);
     framed.freeze()
+}
+
+/// Waits briefly for a short body to arrive in full, and returns an equivalent request.
+///
+/// If an HTTP/2 server responds before the request has ended, it resets the stream. RFC 9113 allows
+/// that, but some versions of curl then discard the response, and with it the refusal.
+pub(super) async fn prefetch(request: super::Request) -> super::Request {
+    let (parts, body) = request.into_parts();
+    let mut reader = Envelopes::new(body, PREFETCH_BYTES);
+    let filled = tokio::time::timeout(PREFETCH_WAIT, reader.fill(PREFETCH_BYTES)).await;
+    let received = reader.buffer.freeze();
+    let body = match filled {
+        Ok(Ok(false)) => AxumBody::from(received),
+        Ok(Err(failed)) => AxumBody::from_stream(stream::iter([Err::<Bytes, _>(failed)])),
+        Ok(Ok(true)) | Err(_) => AxumBody::from_stream(
+            stream::iter([Ok(received)]).chain(reader.body.into_data_stream()),
+        ),
+    };
+    super::Request::from_parts(parts, body)
 }
 
 /// Reads a body of at most `limit` bytes.

@@ -138,7 +138,7 @@ impl CallAudit {
         };
         Ok(Some(AuditedCall {
             log: &*self.log,
-            is_atomic: rpc.mode == AuditMode::Atomic,
+            mode: rpc.mode,
             event: Some(event),
         }))
     }
@@ -189,7 +189,7 @@ fn text(kind: &Kind, value: &Value) -> Option<String> {
 /// An audited call in progress.
 pub(super) struct AuditedCall<'a> {
     log: &'a dyn AuditLog,
-    is_atomic: bool,
+    mode: AuditMode,
     /// The entry. `None` once the call has finished.
     event: Option<AuditEvent>,
 }
@@ -197,7 +197,11 @@ pub(super) struct AuditedCall<'a> {
 impl AuditedCall<'_> {
     /// Makes a call to `group` carry the entry, if it commits together with the change.
     pub(super) fn attach(&self, group: u32, call: &mut ForwardCall) {
-        if let Some(event) = self.event.clone().filter(|_| self.is_atomic) {
+        if let Some(event) = self
+            .event
+            .clone()
+            .filter(|_| self.mode == AuditMode::Atomic)
+        {
             call.attached_txn = self.log.attachment(&AuditEvent { group, ..event }).into();
         }
     }
@@ -212,7 +216,7 @@ impl AuditedCall<'_> {
             Err(refused) if refused.reason() != ErrorReason::OutcomeUnknown => {
                 refused.retry_after_ms == 0
             }
-            _ => !self.is_atomic,
+            _ => self.mode == AuditMode::Buffered,
         };
         if is_recorded {
             self.log.record(event).await;
@@ -223,7 +227,11 @@ impl AuditedCall<'_> {
 /// Records a call that the client canceled, because it may still take effect.
 impl Drop for AuditedCall<'_> {
     fn drop(&mut self) {
-        if let Some(mut event) = self.event.take().filter(|_| !self.is_atomic) {
+        if let Some(mut event) = self
+            .event
+            .take()
+            .filter(|_| self.mode == AuditMode::Buffered)
+        {
             event.refusal = Some(ErrorReason::OutcomeUnknown);
             self.log.record(event).now_or_never();
         }

@@ -21,7 +21,7 @@ use listener::RemoteAddress;
 use platform::Executor;
 use ports::{Authenticator, Caller};
 use proto_api::rpc::RpcInfo;
-use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
+use proto_api::v1::{Principal, Refusal, Role};
 use requests::errors::{self, RefusalExt, permission_denied, unauthenticated};
 use requests::methods::MethodTable;
 use tonic::Status;
@@ -150,8 +150,7 @@ impl Gate {
             bearer_token(headers).and_then(|token| Ok((token, authenticator.authenticate(token)?)));
         let (token, principal) = match verified {
             Ok(verified) => verified,
-            // This node is behind, and the client should try another one.
-            Err(refused) if refused.reason() == ErrorReason::ClusterForming => return Err(refused),
+            // A forged token can claim to be newer than this node's state, so that is charged too.
             Err(refused) => return self.charge(caller).and(Err(refused)),
         };
         let denied = (!rpc.allows(&principal)).then(|| denial(rpc, &principal));

@@ -155,7 +155,8 @@ async fn only_allowed_origins_can_call() {
         (status, headers["grpc-status"].as_bytes()),
         (StatusCode::OK, &b"3"[..])
     );
-    let exposed = "grpc-status,grpc-message,grpc-status-details-bin";
+    let exposed = "antiphon-reason,antiphon-customer-text-bin,retry-after,\
+                   grpc-status,grpc-message,grpc-status-details-bin";
     assert_eq!(headers["access-control-expose-headers"], exposed);
     // A page that uses DNS rebinding sends its own name as the origin, and a `text/plain` body
     // needs no preflight. Both must be rejected.

@@ -7,6 +7,7 @@ use futures::{StreamExt, stream};
 use http_body::Body as _;
 use listener::Health;
 use parking_lot::Mutex;
+use proto_api::v1::ErrorReason;
 use requests::errors::refusal;
 use requests::limits::REQUEST_BODY_WAIT;
 use tokio::sync::watch;
@@ -203,4 +204,17 @@ async fn expiry_ends_a_stream() {
     let response = node.send(AGENT_SESSION, "Bearer secret", stalled()).await;
     *node.token.result.lock() = Err(refusal(ErrorReason::TokenExpired, "expired"));
     assert_eq!(outcome(response).await, "TOKEN_EXPIRED");
+}
+
+#[tokio::test(start_paused = true)]
+async fn token_that_claims_to_be_newer_than_the_node_counts_against_the_address() {
+    let node = TestNode::start(principal(Role::Admin)).await;
+    *node.token.result.lock() = Err(refusal(ErrorReason::ClusterForming, "behind"));
+    for _ in 0..4 {
+        assert_eq!(
+            node.call(GET_STATUS, "Bearer secret").await,
+            "CLUSTER_FORMING"
+        );
+    }
+    assert_eq!(node.call(GET_STATUS, "Bearer secret").await, "RATE_LIMITED");
 }
