@@ -294,10 +294,11 @@ pub fn config(options: &DevOptions, at: usize) -> Config {
     let admin = SocketAddr::from((Ipv4Addr::LOCALHOST, port(2)));
     config.listen.admin = admin.to_string();
     config.cors.allowed_origins = options.origins.clone();
-    config.webhooks.allowed_networks = vec!["127.0.0.0/8".to_owned(), "::1".to_owned()];
     config.telemetry = options.telemetry.clone();
     config.intake = options.intake.clone();
     config.oidc = options.oidc.clone();
     config.webhooks = options.webhooks.clone();
+    let loopback = ["127.0.0.0/8", "::1"].map(str::to_owned);
+    config.webhooks.allowed_networks.extend(loopback);
     config
 }

@@ -9,12 +9,13 @@ use std::time::Duration;
 use cluster_keys::v1::{CreateJoinTokenRequest, RotateKeyRequest};
 use config::Config;
 use grpc::raft::v1::forward_service_client::ForwardServiceClient;
+use platform::memory::ManualClock;
 use platform::{BoxConn, Env, Listener, Network, memory};
 use proto_internal::raft::v1::DiscoverRequest;
 use server::dev::{DevCluster, DevOptions, config};
 use server::run;
 use tls::GuestTls;
-use tokio::time::{interval, sleep, timeout};
+use tokio::time::{interval, timeout};
 
 use crate::conversations::{WAIT, client_of, formed_with};
 use crate::recover::start_and_wait_ready;
@@ -42,7 +43,12 @@ fn options() -> DevOptions {
 }
 
 async fn cluster_with_tls(seed: u64) -> (Env, DevCluster) {
+    cluster_with_clock(seed, &ManualClock::default()).await
+}
+
+async fn cluster_with_clock(seed: u64, clock: &ManualClock) -> (Env, DevCluster) {
     let mut env = memory::env(seed);
+    env.clock = Arc::new(clock.clone());
     env.network = Arc::new(Untrusted(env.network.clone()));
     let dev = formed_with(&env, options()).await;
     (env, dev)
@@ -65,7 +71,8 @@ async fn assert_refused(env: &Env, config: Config, expected: &str) {
 
 #[tokio::test(start_paused = true)]
 async fn join_token_admits_one_node_at_its_site_until_it_expires() {
-    let (env, dev) = cluster_with_tls(1).await;
+    let clock = ManualClock::default();
+    let (env, dev) = cluster_with_clock(1, &clock).await;
     let client = client_of(&env, &dev.api_addresses());
     let create = async |site: &str, ttl_ms| {
         let site = site.to_owned();
@@ -74,7 +81,7 @@ async fn join_token_admits_one_node_at_its_site_until_it_expires() {
     };
     let (brief, elsewhere) = (create("sha", 1_000).await, create("fra", 0).await);
     let token = create("sha", 0).await;
-    sleep(Duration::from_secs(1)).await;
+    clock.advance_ms(1_001);
     for (token, expected) in [
         ("", "requires"),
         ("x", "malformed"),

@@ -358,7 +358,7 @@ async fn join_names_addresses_that_are_not_peer_ports_and_skips_them() {
     joining.listen.peer.set_port(7_777);
     joining.cluster.join_token = node.join_token("fra");
     let wrong = [
-        (addresses.api.to_string(), peer.as_str()),
+        (addresses.api.to_string(), "client port"),
         (addresses.admin.unwrap().to_string(), "admin port"),
         (foreign_server(&env, "SSH-2.0\r\n").await, "not an Antiphon"),
         ("localhost:7777".to_owned(), "own address"),
