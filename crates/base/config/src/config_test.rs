@@ -204,10 +204,11 @@ fn reloadable_keys_are_marked_live_in_default_toml() {
 }
 
 /// A secret stored directly in a key would be printed by `config show` and included in support
-/// bundles.
+/// bundles. The single-use join token is the exception, because both hide its value.
 #[test]
 fn secret_keys_refer_to_files() {
-    for name in keys::all().map(Key::path) {
+    let names = keys::all().map(Key::path);
+    for name in names.filter(|name| name != crate::JOIN_TOKEN_KEY) {
         let secret = ["secret", "token", "password", "passphrase", "credential"];
         if secret.iter().any(|word| name.contains(word)) {
             assert!(name.ends_with("_file"), "{name}");

@@ -152,7 +152,7 @@ async fn preserved_corrupt_directory_cannot_start_without_its_log() {
     let mut kept = second(false);
     kept.node.data_dir = format!("/cluster/fra/damaged-{was}");
     // The keys stay in the data directory, so an operator would have to copy them.
-    for name in ["cluster.key", "ca.pem", "ca.key", "node.key"] {
+    for name in ["cluster.key", "ca.pem", "ca.key", "node.key", "members"] {
         let key = storage::files::read(&env, &Path::new("/cluster/fra").join(name)).await;
         let (aside, key) = (Path::new(&kept.node.data_dir), key.unwrap().unwrap());
         storage::files::write(&env, aside, name, key).await.unwrap();

@@ -236,7 +236,7 @@ async fn snapshot_of_control(env: &Env, site: &str, (index, control): (u64, &Con
     };
     let meta = meta.encode_to_vec().into();
     let mut writer = snapshots.begin(GroupId(CONTROL_GROUP), meta).await.unwrap();
-    for chunk in ControlChunks::new(&control) {
+    for chunk in ControlChunks::new(control) {
         writer.write(chunk.into()).await.unwrap();
     }
     writer.finish().await.unwrap();

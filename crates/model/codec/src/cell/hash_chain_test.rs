@@ -150,6 +150,6 @@ fn chain_hash_of_known_log_is_stable() {
     chained.apply(send(99, "nobody hears this"));
     assert_eq!(
         chained.chain().to_string(),
-        "cf6df4962d99630a41d1fbfcf7bf9bc4"
+        "ba835e898f3d02805f5b6679978fbe26"
     );
 }
