@@ -68,8 +68,8 @@ impl Target {
     /// Combines the command line with the saved contexts. With both `--addr` and `--token`, a
     /// context only supplies the CA, so the command also works if the contexts cannot be read.
     pub fn from_args(args: &AddrArgs) -> Result<Self, CliError> {
-        let is_complete = !args.addr.is_empty() && args.token.is_some() && args.context.is_none();
-        match is_complete {
+        let is_optional = !args.addr.is_empty() && args.token.is_some() && args.context.is_none();
+        match is_optional {
             true => Self::resolve(args, &Contexts::load().unwrap_or_default()),
             false => Self::resolve(args, &Contexts::load()?),
         }
