@@ -36,7 +36,7 @@ pub(crate) struct Session {
     pub(crate) user: String,
     pub(crate) id: String,
     pub(crate) generation: u64,
-    /// The revision of the user's record at sign-in. A replica before it cannot judge the token.
+    /// The revision of the user's record at sign-in. An older replica cannot verify the token.
     pub(crate) revision: u64,
 }
 

@@ -206,7 +206,7 @@ impl AuditedCall<'_> {
         }
     }
 
-    /// Records the result, unless the attached entry tells it or the client is about to retry.
+    /// Records the result, unless the attached entry already covers it or the client will retry.
     pub(super) async fn finish(mut self, result: &CallResult) {
         let Some(mut event) = self.event.take() else {
             return;

@@ -52,7 +52,7 @@ pub struct AccessControl {
     pub authenticator: Arc<dyn Authenticator>,
     /// The request rate limits of this node.
     pub rate_limits: RateLimitConfig,
-    /// The proxies whose `X-Forwarded-For` header is believed.
+    /// The proxies whose `X-Forwarded-For` header is trusted.
     pub trusted_proxies: Vec<IpNet>,
     /// Runs the tasks that end a stream when its credential becomes invalid.
     pub executor: Executor,
