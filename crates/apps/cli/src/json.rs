@@ -12,11 +12,15 @@ use proto_api::rpc::Schema;
 use crate::error::CliError;
 
 /// The public packages, in the order in which they are searched for a message name.
-const SCHEMAS: [&Schema; 5] = [
+const SCHEMAS: &[&Schema] = &[
     &proto_api::v1::SCHEMA,
     &auth::v1::SCHEMA,
     &audit::v1::SCHEMA,
     &webhooks::v1::SCHEMA,
+    &team_chat::v1::SCHEMA,
+    &desk::v1::SCHEMA,
+    &widget::v1::SCHEMA,
+    &web_console::v1::SCHEMA,
     &cluster_keys::v1::SCHEMA,
 ];
 

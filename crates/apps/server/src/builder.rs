@@ -424,6 +424,7 @@ fn service_context(
     let store = Store::new(Arc::new(records), keyring.clone(), config.clone());
     ServiceContext {
         env: env.clone(),
+        api: service_kit::ApiClient::default(),
         vault: Vault::new(env.clone(), store.clone(), keyring.clone()),
         store,
         keyring,
@@ -460,6 +461,7 @@ struct ClientServices {
     health: Health,
     api: Server,
     rpc: Arc<RpcMetrics>,
+    dispatcher: Arc<dyn service_kit::Dispatcher>,
 }
 
 async fn serve_clients(
@@ -505,6 +507,7 @@ async fn serve_clients(
         tracer: env.tracer.clone(),
         clock: env.clock.clone(),
     });
+    let methods = method_table(&edge, features);
     let health = Health::new().await;
     let connections = usize::try_from(config.limits.connections).unwrap_or(usize::MAX);
     let age = Duration::from_secs(config.limits.connection_age_s);
@@ -512,7 +515,7 @@ async fn serve_clients(
         metrics: Some(rpc.clone()),
         routes: api::routes(
             &edge,
-            &method_table(&edge, features),
+            &methods,
             &health,
             &config.cors.allowed_origins,
             access_control(config, env, features),
@@ -529,6 +532,7 @@ async fn serve_clients(
         health,
         api,
         rpc,
+        dispatcher: crate::services::connect(features, &edge, &methods),
     })
 }
 
@@ -616,6 +620,7 @@ pub(crate) async fn build_node(
     let running = Arc::new(RunningNode {
         addresses: listeners.addresses,
         cluster: client_services.cluster,
+        _dispatcher: client_services.dispatcher,
         readiness_state,
         failure: watch::Sender::new(None),
         health: client_services.health,

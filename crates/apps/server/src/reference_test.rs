@@ -7,12 +7,16 @@ use testkit::reference::{assert_page, table_cell};
 
 const GENERATED: &str =
     "<!-- Generated from proto/antiphon by `UPDATE_DOCS=1 cargo test -p server reference`. -->";
-static SCHEMAS: [&Schema; 5] = [
+static SCHEMAS: &[&Schema] = &[
     &proto_api::v1::SCHEMA,
     &auth::v1::SCHEMA,
     &cluster_keys::v1::SCHEMA,
     &audit::v1::SCHEMA,
     &webhooks::v1::SCHEMA,
+    &team_chat::v1::SCHEMA,
+    &desk::v1::SCHEMA,
+    &widget::v1::SCHEMA,
+    &web_console::v1::SCHEMA,
 ];
 const ERROR_REASON: &str = "antiphon.api.v1.ErrorReason";
 /// The descriptor path of a file's `package` statement.

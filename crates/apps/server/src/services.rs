@@ -3,15 +3,20 @@
 use std::io;
 use std::sync::Arc;
 
+use api::Edge;
 use cluster_keys::KeyHost;
-use ports::{AuditLog, Authenticator};
+use ports::{AuditLog, Authenticator, CallResult};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::internal;
 use requests::methods::MethodTable;
-use service_kit::{Registry, Runner, ServiceContext};
+use service_kit::{ApiClient, Dispatcher, Registry, Runner, ServiceContext};
 
 /// What the services provide to the rest of the node.
 pub(crate) struct Services {
     /// The services' RPCs.
     pub(crate) methods: MethodTable,
+    /// The client through which the services call the node's API.
+    pub(crate) api: ApiClient,
     pub(crate) authenticator: Arc<dyn Authenticator>,
     pub(crate) audit: Arc<dyn AuditLog>,
     pub(crate) runner: Arc<Runner>,
@@ -33,11 +38,45 @@ pub(crate) async fn start(
     let authenticator = auth::register(context, &mut registry, deps).await?;
     cluster_keys::register(context, &mut registry, keys);
     webhooks::register(context, &mut registry).await?;
+    web_console::register(context, &mut registry);
+    widget::register(context, &mut registry);
+    desk::register(context, &mut registry);
+    team_chat::register(context, &mut registry);
     Ok(Services {
         methods: registry.methods,
+        api: context.api.clone(),
         authenticator,
         audit,
         runner: Runner::start(context, registry.workers, registry.timers),
         metrics: registry.metrics,
     })
+}
+
+/// Lets the services call every method in `methods`, for as long as the result is kept.
+pub(crate) fn connect(
+    services: &Services,
+    edge: &Edge,
+    methods: &MethodTable,
+) -> Arc<dyn Dispatcher> {
+    let dispatcher: Arc<dyn Dispatcher> = Arc::new(EdgeDispatcher {
+        edge: edge.clone(),
+        methods: methods.clone(),
+    });
+    services.api.connect(&dispatcher);
+    dispatcher
+}
+
+struct EdgeDispatcher {
+    edge: Edge,
+    methods: MethodTable,
+}
+
+#[async_trait::async_trait]
+impl Dispatcher for EdgeDispatcher {
+    async fn dispatch(&self, call: ForwardCall) -> CallResult {
+        match self.methods.get(&call.method) {
+            Some(method) => self.edge.call_for_service(method, call).await,
+            None => Err(internal(format!("{} is not a unary RPC", call.method))),
+        }
+    }
 }

@@ -70,6 +70,8 @@ pub(crate) struct RunningNode {
     pub(crate) spool: Spool,
     pub(crate) keys: Arc<dyn KeyHost>,
     pub(crate) services: service_kit::ServiceContext,
+    /// Keeps the API available to the services, which hold only a weak reference.
+    pub(crate) _dispatcher: Arc<dyn service_kit::Dispatcher>,
     pub(crate) live: LiveConfig,
     /// Holds the data directory lock until shutdown completes.
     pub(crate) data: parking_lot::Mutex<Option<DataDir>>,

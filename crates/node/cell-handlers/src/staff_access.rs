@@ -101,6 +101,7 @@ impl Named {
                 match transfer.target {
                     Some(Target::ToAgent(agent)) => named.agent = Some(agent),
                     Some(Target::ToQueue(queue)) => named.to_queue = Some(queue),
+                    Some(Target::ToSite(_)) => todo!(),
                     None => {}
                 }
             }

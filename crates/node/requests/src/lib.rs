@@ -44,3 +44,12 @@ impl StatsDetail {
 
 /// The protobuf package of the client API, and the only one exposed through reflection.
 pub const PUBLIC_PACKAGE: &str = "antiphon.api.v1";
+
+/// The kind of the record that lets a staff user read a conversation and add notes to it. The record
+/// is in the conversation's cell, under [`conversation_grant_id`]. Only its existence matters.
+pub const CONVERSATION_GRANT: &str = "conversation_grant";
+
+/// Returns the ID of a [`CONVERSATION_GRANT`] record.
+pub fn conversation_grant_id(conversation: &str, user: &str) -> String {
+    format!("{conversation}/{user}")
+}

@@ -8,6 +8,7 @@
 //!
 //! `docs/contributing/add-a-service.md` has a complete example.
 
+mod api;
 mod entity;
 mod runner;
 #[cfg(test)]
@@ -31,6 +32,7 @@ use requests::methods::MethodTable;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+pub use api::{ApiClient, Dispatcher};
 pub use entity::{Entity, Page, Snapshot, Stored};
 pub use records::{Event, FeedEvent, Order, Scan};
 pub use requests::CONTROL_GROUP;
@@ -46,6 +48,8 @@ pub struct ServiceContext {
     pub env: Env,
     /// The record stores of all Raft groups.
     pub store: Store,
+    /// The public RPCs of the engine and of the other services.
+    pub api: ApiClient,
     /// Encrypted values in the control group.
     pub vault: Vault,
     /// The cluster key.

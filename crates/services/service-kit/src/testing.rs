@@ -7,15 +7,16 @@ use config::Config;
 use keyring::Keyring;
 use parking_lot::Mutex;
 use platform::{Env, WallClock};
-use ports::{AuditEvent, AuditLog, RecordReplica, RecordStore};
+use ports::{AuditEvent, AuditLog, CallResult, RecordReplica, RecordStore};
 use proto_api::rpc::Rpc;
 use proto_api::v1::{Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use records::{Event, Query, QueryResult, Records, Time, Txn, TxnResult};
 use requests::errors::quorum_lost;
+use requests::methods::Handlers;
 use tokio::sync::watch;
 
-use crate::{ServiceContext, Store, Vault};
+use crate::{ApiClient, Dispatcher, ServiceContext, Store, Vault};
 
 /// The record store of one group, without replication.
 pub struct MemoryGroup {
@@ -123,6 +124,7 @@ pub fn context(env: Env, config: Config) -> (ServiceContext, Arc<MemoryStore>) {
     let store = Store::new(memory.clone(), keyring.clone(), config.clone());
     let context = ServiceContext {
         vault: Vault::new(env.clone(), store.clone(), keyring.clone()),
+        api: ApiClient::default(),
         cluster_id: env.random.uuid(),
         node_name: "fra-n1".to_owned(),
         data_dir: "/data".into(),
@@ -145,6 +147,27 @@ pub fn admin_call(request: &impl Rpc) -> ForwardCall {
     ForwardCall {
         principal: Some(Box::new(principal)),
         ..ForwardCall::new(request)
+    }
+}
+
+/// Answers the calls of `context.api` with `handlers`, for as long as the result is kept.
+#[must_use]
+pub fn serve_api<C: Send + Sync + 'static>(
+    context: &ServiceContext,
+    handlers: Handlers<C>,
+    state: C,
+) -> Arc<dyn Dispatcher> {
+    let dispatcher: Arc<dyn Dispatcher> = Arc::new(HandlerDispatcher(handlers, state));
+    context.api.connect(&dispatcher);
+    dispatcher
+}
+
+struct HandlerDispatcher<C>(Handlers<C>, C);
+
+#[async_trait::async_trait]
+impl<C: Send + Sync + 'static> Dispatcher for HandlerDispatcher<C> {
+    async fn dispatch(&self, call: ForwardCall) -> CallResult {
+        self.0.call(&self.1, &call).await
     }
 }
 

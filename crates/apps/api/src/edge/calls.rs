@@ -55,6 +55,19 @@ impl Edge {
         }
     }
 
+    /// Executes a call that a service on this node makes. A deadline of 0 selects the default.
+    ///
+    /// # Errors
+    ///
+    /// Returns the refusal of the method's route or handler, or of the forwarding.
+    pub async fn call_for_service(&self, method: &Method, mut call: ForwardCall) -> CallResult {
+        call.site = self.cluster().site();
+        if call.deadline_ms == 0 {
+            call.deadline_ms = millis(limits::UNARY_DEADLINE);
+        }
+        self.dispatch_audited(method, call).await
+    }
+
     /// Dispatches a call, and records it in the audit log if its RPC asks for that.
     async fn dispatch_audited(&self, method: &Method, mut call: ForwardCall) -> CallResult {
         let audited = self.0.audit.begin(&mut call)?;

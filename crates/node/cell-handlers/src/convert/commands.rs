@@ -334,6 +334,7 @@ fn transfer(
         Some(transfer_conversation_request::Target::ToAgent(agent)) => TransferTarget::Agent(
             AgentTarget::new(parse_field("to_agent", agent)?, action.wait),
         ),
+        Some(transfer_conversation_request::Target::ToSite(_)) => todo!(),
         Some(transfer_conversation_request::Target::ToQueue(queue)) => {
             TransferTarget::Queue(parse_field("to_queue", queue)?)
         }

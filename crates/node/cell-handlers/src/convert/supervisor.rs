@@ -32,6 +32,7 @@ pub fn transfer(request: SupervisorServiceTransferConversationRequest) -> Result
             parse_field("to_agent", agent)?,
             request.wait,
         )),
+        Some(To::ToSite(_)) => todo!(),
         Some(To::ToQueue(queue)) => TransferTarget::Queue(parse_field("to_queue", queue)?),
         None => {
             return Err(field_invalid(

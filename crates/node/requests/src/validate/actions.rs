@@ -154,6 +154,7 @@ fn transfer(action: &proto_api::v1::TransferConversationRequest) -> Result<(), R
     super::text_or_empty(&action.note)?;
     match &action.target {
         Some(Target::ToAgent(agent)) => name("to_agent", agent),
+        Some(Target::ToSite(site)) => name("to_site", site),
         Some(Target::ToQueue(queue)) => name("to_queue", queue),
         None => Err(field_invalid(
             "target",

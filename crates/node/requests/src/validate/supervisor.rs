@@ -47,6 +47,7 @@ pub fn transfer(
     common_fields(&request.request_id, &request.supervisor, &request.reason)?;
     match &request.target {
         Some(Target::ToAgent(agent)) => name("to_agent", agent)?,
+        Some(Target::ToSite(site)) => name("to_site", site)?,
         Some(Target::ToQueue(queue)) => name("to_queue", queue)?,
         None => return Err(field_invalid("target", IdError::Empty)),
     }

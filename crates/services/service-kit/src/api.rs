@@ -1,0 +1,76 @@
+//! Lets a service call the node's public unary RPCs without a network connection.
+
+use std::sync::{Arc, Weak};
+
+use ports::CallResult;
+use proto_api::rpc::{Rpc, decode_response};
+use proto_api::v1::{Principal, Refusal, Role};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::not_leader;
+use tokio::sync::SetOnce;
+
+/// Executes calls to the node's method table.
+#[async_trait::async_trait]
+pub trait Dispatcher: Send + Sync {
+    /// Runs the call's handler, or forwards the call to its target. This skips the RPC's role check
+    /// and the rate limits. The handler's object checks still apply.
+    async fn dispatch(&self, call: ForwardCall) -> CallResult;
+}
+
+/// A client for the node's own API. Cheap to clone.
+///
+/// Services start before the method table is complete, so a call waits for [`ApiClient::connect`].
+#[derive(Clone, Default)]
+pub struct ApiClient(Arc<SetOnce<Weak<dyn Dispatcher>>>);
+
+impl ApiClient {
+    /// Connects this client and its clones. Later calls have no effect. The reference is weak
+    /// because the method table contains the services.
+    pub fn connect(&self, dispatcher: &Arc<dyn Dispatcher>) {
+        self.0.set(Arc::downgrade(dispatcher)).ok();
+    }
+
+    /// Calls an RPC as the caller of `parent`, so that the RPC's object checks apply to that caller.
+    ///
+    /// # Errors
+    /// Returns the RPC's refusal.
+    pub async fn call_as_caller<R: Rpc>(
+        &self,
+        request: &R,
+        parent: &ForwardCall,
+    ) -> Result<R::Response, Refusal> {
+        let call = ForwardCall {
+            principal: parent.principal.clone(),
+            client_address: parent.client_address.clone(),
+            traceparent: parent.traceparent.clone(),
+            deadline_ms: parent.deadline_ms,
+            ..ForwardCall::new(request)
+        };
+        decode_response(self.dispatch(call).await)
+    }
+
+    /// Calls an RPC with an admin's rights. The service must decide what its own caller may see of
+    /// the response.
+    ///
+    /// # Errors
+    /// Returns the RPC's refusal.
+    pub async fn call_as_system<R: Rpc>(&self, request: &R) -> Result<R::Response, Refusal> {
+        let principal = Principal {
+            role: Role::Admin.into(),
+            name: "system".to_owned(),
+            ..Principal::default()
+        };
+        let call = ForwardCall {
+            principal: Some(Box::new(principal)),
+            ..ForwardCall::new(request)
+        };
+        decode_response(self.dispatch(call).await)
+    }
+
+    async fn dispatch(&self, call: ForwardCall) -> CallResult {
+        // The dispatcher is gone only while the node shuts down.
+        let dispatcher = self.0.wait().await.upgrade();
+        let dispatcher = dispatcher.ok_or_else(|| not_leader(None))?;
+        dispatcher.dispatch(call).await
+    }
+}
