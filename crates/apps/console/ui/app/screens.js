@@ -1,0 +1,52 @@
+// The console's screens, in the order of the navigation rail.
+
+import { signal } from "../lib/preact.js";
+import { hasRole, me } from "./session.js";
+
+/**
+ * What a screen's `index.js` exports.
+ * @typedef {object} ScreenModule
+ * @property {() => import("../lib/preact.js").Children} Screen Renders the screen's `<main>` element.
+ * @property {() => void} [start] Starts work that continues on other screens. Called once.
+ * @property {{value: number}} [badge] A signal with the count to show in the rail and the title.
+ */
+
+/**
+ * @typedef {object} Screen
+ * @property {"desk" | "team" | "conversations" | "wallboard" | "cluster" | "settings"} name The first segment of its path.
+ * @property {import("../components/icon.js").IconName} icon
+ * @property {"ROLE_AGENT" | "ROLE_SUPERVISOR" | "ROLE_ADMIN"} role The lowest role that may open it.
+ * @property {() => Promise<ScreenModule>} load
+ */
+
+/** @type {Screen[]} */
+export const SCREENS = [
+  { name: "desk", icon: "headset", role: "ROLE_AGENT", load: () => import("../desk/index.js") },
+  { name: "team", icon: "users", role: "ROLE_AGENT", load: () => import("../team/index.js") },
+  { name: "conversations", icon: "messages-square", role: "ROLE_SUPERVISOR", load: () => import("../conversations/index.js") },
+  { name: "wallboard", icon: "layout-dashboard", role: "ROLE_SUPERVISOR", load: () => import("../wallboard/index.js") },
+  { name: "cluster", icon: "server", role: "ROLE_ADMIN", load: () => import("../cluster/index.js") },
+  { name: "settings", icon: "settings", role: "ROLE_AGENT", load: () => import("../settings/index.js") },
+];
+
+/** The screens that have loaded, by name. */
+export const modules = signal(/** @type {Record<string, ScreenModule>} */ ({}));
+
+/** Returns the screen on which the user starts. */
+export function homeScreen() {
+  return hasRole("ROLE_ADMIN") ? "cluster" : me().role === "ROLE_SUPERVISOR" ? "wallboard" : "desk";
+}
+
+/** Loads the named screen, and then all others, because the node that serves them may fail later. @param {string} first */
+export async function loadScreens(first) {
+  /** @param {Screen} screen */
+  async function load(screen) {
+    const module = await screen.load();
+    module.start?.();
+    modules.value = { ...modules.value, [screen.name]: module };
+  }
+  const allowed = SCREENS.filter((screen) => hasRole(screen.role));
+  await Promise.all(allowed.filter((screen) => screen.name === first).map(load));
+  await new Promise((resolve) => setTimeout(resolve, 500));
+  await Promise.all(allowed.filter((screen) => screen.name !== first).map(load));
+}

@@ -1,0 +1,79 @@
+// The signed-in staff user.
+//
+// Each tab keeps its own session, so that two tabs can belong to different users. A new tab starts with the
+// browser's most recent one.
+
+import { connection, newId } from "../lib/connection.js";
+import { signal } from "../lib/preact.js";
+import { load, save } from "../lib/storage.js";
+
+/** @typedef {{token: string, principal?: api.Principal}} Session */
+
+const NONE = /** @type {Session} */ ({ token: "" });
+const RANKS = ["ROLE_AGENT", "ROLE_SUPERVISOR", "ROLE_ADMIN"];
+
+/** The signed-in user, or undefined. */
+export const principal = signal(/** @type {api.Principal | undefined} */ (undefined));
+/** True while the user must sign in again. The screen stays as it is, and calls wait. */
+export const expired = signal(false);
+/** Work to do before the token is revoked, such as ending the agent's session. @type {Set<() => Promise<unknown>>} */
+export const beforeSignOut = new Set();
+
+/** @type {PromiseWithResolvers<boolean> | undefined} */
+let renewal;
+
+/** Returns the signed-in user. Screens are rendered only while there is one. */
+export function me() {
+  return /** @type {api.Principal} */ (principal.value);
+}
+
+/** Returns true if the user has this role or a higher one. @param {api.Role} role */
+export function hasRole(role) {
+  return RANKS.indexOf(principal.value?.role ?? "") >= RANKS.indexOf(role);
+}
+
+/** Stores a new session and uses it. @param {Session} session */
+export function startSession(session) {
+  save("session", session, "sessionStorage");
+  save("session", session);
+  const previous = principal.peek();
+  if (previous && previous.name !== session.principal?.name) return location.assign("/sign-in");
+  connection.token = session.token;
+  principal.value = session.principal;
+  expired.value = false;
+  renewal?.resolve(true);
+  renewal = undefined;
+}
+
+/** Continues the stored session, if there is one, and refreshes the user's role in the background. */
+export function restoreSession() {
+  const session = load("session", load("session", NONE), "sessionStorage");
+  if (!session.principal || Number(session.principal.expiresWallMs) < Date.now()) return;
+  save("session", session, "sessionStorage");
+  connection.token = session.token;
+  principal.value = session.principal;
+  connection.call("AuthService/GetIdentity", {}).then((identity) => (principal.value = identity.principal), () => {});
+}
+
+/** Revokes the token and returns to the sign-in page. */
+export async function signOut() {
+  connection.renewToken = async () => false;
+  renewal?.resolve(false);
+  await Promise.allSettled([...beforeSignOut].map((finish) => finish()));
+  await connection.call("AuthService/SignOut", { requestId: newId() }, { patienceMs: 3_000 }).catch(() => {});
+  save("session", undefined, "sessionStorage");
+  if (load("session", NONE).token === connection.token) save("session", undefined);
+  location.assign("/sign-in");
+}
+
+connection.renewToken = () => {
+  expired.value = true;
+  renewal ??= Promise.withResolvers();
+  return renewal.promise;
+};
+
+// Signing in again in one tab also renews the same user's other tabs.
+addEventListener("storage", () => {
+  const latest = load("session", NONE);
+  if (expired.peek() && latest.token !== connection.token && latest.principal?.name === principal.peek()?.name) startSession(latest);
+});

@@ -1,0 +1,128 @@
+// Signing in by password or single sign-on, and creating a new cluster's first admin.
+
+import { formValues } from "../components/dialog.js";
+import { Field } from "../components/field.js";
+import { ErrorBanner } from "../components/states.js";
+import { ApiError } from "../lib/connect.js";
+import { connection, newId } from "../lib/connection.js";
+import { useAction } from "../lib/hooks.js";
+import { LANGUAGES, language } from "../lib/i18n.js";
+import { html, useEffect, useLayoutEffect, useRef, useState } from "../lib/preact.js";
+import { load, save } from "../lib/storage.js";
+import { t } from "./messages.js";
+import { preferences } from "./preferences.js";
+import { navigate, route } from "./router.js";
+import { me, signOut, startSession } from "./session.js";
+
+/** A throttled sign-in is reported immediately instead of being retried. */
+const OPTIONS = { anonymous: true, patienceMs: 1_000, timeoutMs: 10_000 };
+
+/** @param {Record<string, string>} values */
+async function signIn({ name, password, totpCode }) {
+  startSession(await connection.call("AuthService/SignIn", { name, password, totpCode }, OPTIONS));
+}
+
+async function startSso() {
+  const { authorizationUrl, attempt } = await connection.call("AuthService/StartSso", { redirectUri: `${location.origin}/sign-in` }, OPTIONS);
+  save("sso", { attempt, next: location.pathname + location.search }, "sessionStorage");
+  location.assign(authorizationUrl);
+}
+
+/** Returns true if the address asks for a sign-in: the identity provider's redirect, or a link on the demo page. */
+export function isSignInLink() {
+  const { segments, query } = route.peek();
+  return segments[0] === "sign-in" && (query.has("state") || query.has("demo"));
+}
+
+async function followSignInLink() {
+  const { query } = route.peek();
+  const sso = load("sso", { attempt: "", next: "" }, "sessionStorage");
+  save("sso", undefined, "sessionStorage");
+  const next = query.get("next") ?? sso.next;
+  navigate(/^\/[a-z]/.test(next) ? next : "/sign-in", { replace: true });
+  const name = query.get("demo");
+  if (name) return connection.info.peek()?.dev && signIn({ name, password: "dev" });
+  if (query.has("error")) throw new ApiError({ message: query.get("error") ?? "" });
+  const request = { attempt: sso.attempt, code: query.get("code") ?? "", state: query.get("state") ?? "" };
+  startSession(await connection.call("AuthService/FinishSso", request, OPTIONS));
+}
+
+/** @param {{name?: string}} props */
+function SignInForm({ name }) {
+  const action = useAction();
+  const [needsCode, setNeedsCode] = useState(false);
+  const reason = action.error?.reason;
+  useEffect(() => void (isSignInLink() && action.run(followSignInLink)), []);
+  useEffect(() => void (reason === "SECOND_FACTOR_REQUIRED" && setNeedsCode(true)), [reason]);
+  /** @param {SubmitEvent} event */
+  function submit(event) {
+    event.preventDefault();
+    const values = formValues(event);
+    void action.run(() => signIn(values));
+  }
+  const error = reason === "UNAUTHENTICATED" ? new ApiError({ message: t("badCredentials") }) : action.error;
+  return html`<form onSubmit=${submit}>
+    <${Field} label=${t("userName")} name="name" defaultValue=${name} required autofocus=${!name} autocomplete="username" autocapitalize="none" />
+    <${Field} label=${t("password")} name="password" type="password" required autofocus=${!!name} autocomplete="current-password" />
+    ${needsCode && html`<${Field} label=${t("code")} name="totpCode" required inputmode="numeric" autocomplete="one-time-code" />`}
+    ${reason !== "SECOND_FACTOR_REQUIRED" && html`<${ErrorBanner} error=${error} />`}
+    <button class="btn primary" aria-busy=${action.busy}>${t("signIn")}</button>
+    ${connection.info.value?.ssoEnabled && html`<button type="button" class="btn" onClick=${() => action.run(startSso)}>${t("sso")}</button>`}
+  </form>`;
+}
+
+function SetupForm() {
+  const action = useAction();
+  /** @param {SubmitEvent} event */
+  function submit(event) {
+    event.preventDefault();
+    const values = formValues(event);
+    void action.run(async () => {
+      const { name, password, displayName, setupToken } = values;
+      const request = { requestId: newId(), name, password, displayName, setupToken: setupToken?.trim() };
+      await connection.call("UserService/CreateFirstAdmin", request, { anonymous: true });
+      navigate("/settings", { replace: true });
+      await signIn(values);
+    });
+  }
+  return html`<form onSubmit=${submit}>
+    <p class="soft">${t("setupText")}</p>
+    <${Field} label=${t("setupToken")} name="setupToken" required autofocus autocomplete="off" />
+    <${Field} label=${t("displayName")} name="displayName" autocomplete="name" />
+    <${Field} label=${t("userName")} name="name" required autocomplete="username" autocapitalize="none" />
+    <${Field} label=${t("password")} hint=${t("passwordHint")} name="password" type="password" required autocomplete="new-password" />
+    <${ErrorBanner} error=${action.error} />
+    <button class="btn primary" aria-busy=${action.busy}>${t("createAdmin")}</button>
+  </form>`;
+}
+
+export function SignInPage() {
+  const info = connection.info.value;
+  const isSetup = info?.needsFirstAdmin && !info.dev && (!info.ssoEnabled || route.value.segments[0] === "setup");
+  useEffect(() => void (document.title = `${t("signIn")} · Antiphon`));
+  return html`<main class="sign-in">
+    <div class="card">
+      <img src="/assets/favicon.svg" alt="" width="40" height="40" />
+      <h1>${t(isSetup ? "setupTitle" : "signInTitle")}</h1>
+      ${isSetup ? html`<${SetupForm} />` : html`<${SignInForm} />`}
+      ${info?.dev && html`<p class="muted sm">${t("devHint")}</p>`}
+    </div>
+    <div class="segments" role="group" aria-label=${t("language")}>
+      ${Object.entries(LANGUAGES).map(([tag, name]) => html`<button type="button" lang=${tag} aria-pressed=${tag === language.value}
+        onClick=${() => (preferences.language.value = tag)}>${name}</button>`)}
+    </div>
+  </main>`;
+}
+
+/** Asks for the password again over the current screen, which keeps its state. */
+export function ExpiredDialog() {
+  const dialog = useRef(/** @type {HTMLDialogElement | null} */ (null));
+  const show = () => dialog.current?.isConnected && dialog.current.showModal();
+  useLayoutEffect(() => void show(), []);
+  return html`<dialog ref=${dialog} class="dialog expired" aria-label=${t("expired")} onClose=${show}>
+    <h2>${t("expired")}</h2>
+    <p class="soft">${t("expiredText")}</p>
+    <${SignInForm} name=${me().name} />
+    <button type="button" class="btn ghost" onClick=${signOut}>${t("signOut")}</button>
+  </dialog>`;
+}

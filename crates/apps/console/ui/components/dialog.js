@@ -1,0 +1,53 @@
+// Modal dialogs, with the browser's own focus handling.
+
+import { useAction } from "../lib/hooks.js";
+import { html, useId, useLayoutEffect, useRef } from "../lib/preact.js";
+import { Field } from "./field.js";
+import { t } from "./messages.js";
+import { ErrorBanner } from "./states.js";
+
+/**
+ * A modal form, which is open for as long as it is rendered. It closes when `onSubmit` succeeds, and shows the error
+ * otherwise. Without `onSubmit`, it only has a button to close it.
+ * @param {{
+ *   title: string, description?: string, submitLabel?: string, danger?: boolean, wide?: boolean, disabled?: boolean,
+ *   onSubmit?: (values: Record<string, string>) => Promise<unknown>, onClose: () => void,
+ *   children?: import("../lib/preact.js").Children,
+ * }} props `values` has the form's fields by name.
+ */
+export function Dialog({ title, description, submitLabel, danger, wide, disabled, onSubmit, onClose, children }) {
+  const dialog = useRef(/** @type {HTMLDialogElement | null} */ (null));
+  const [id, action] = [useId(), useAction()];
+  useLayoutEffect(() => {
+    const opener = document.activeElement;
+    dialog.current?.showModal();
+    return () => queueMicrotask(() => opener instanceof HTMLElement && document.activeElement === document.body && opener.focus());
+  }, []);
+  /** @param {SubmitEvent} event */
+  async function submit(event) {
+    event.preventDefault();
+    const values = formValues(event);
+    if (onSubmit && !disabled && (await action.run(() => onSubmit(values)))) onClose();
+  }
+  return html`<dialog ref=${dialog} class="dialog ${wide ? "wide" : ""}" aria-labelledby=${id} onClose=${onClose}>
+    <form onSubmit=${submit}>
+      <div class="head"><h2 id=${id}>${title}</h2>${description && html`<p class="soft">${description}</p>`}</div>
+      <div class="body">${children}<${ErrorBanner} error=${action.error} /></div>
+      <div class="foot">
+        <button type="button" class="btn" onClick=${onClose}>${t(onSubmit ? "cancel" : "close")}</button>
+        ${onSubmit && html`<button class="btn ${danger ? "danger" : "primary"}" disabled=${disabled} aria-busy=${action.busy}>${submitLabel ?? t("save")}</button>`}
+      </div>
+    </form>
+  </dialog>`;
+}
+
+/** Returns the fields of a submitted form by name. @param {SubmitEvent} event */
+export function formValues(event) {
+  const data = new FormData(/** @type {HTMLFormElement} */ (event.currentTarget));
+  return /** @type {Record<string, string>} */ (Object.fromEntries(data));
+}
+
+/** The required field `reason`, for an action that is audited. */
+export function ReasonField() {
+  return html`<${Field} label=${t("auditReason")} name="reason" required maxlength="250" pattern=".*\\S.*" />`;
+}

@@ -1,0 +1,22 @@
+import { html, useId } from "../lib/preact.js";
+
+/**
+ * A labeled form control. `as` selects `input`, `select` or `textarea`, and other properties go to that element.
+ * @param {{label: string, hint?: string, error?: string, as?: string, children?: import("../lib/preact.js").Children, [name: string]: unknown}} props
+ */
+export function Field({ label, hint, error, as = "input", children, ...control }) {
+  const id = useId();
+  const note = error || hint;
+  return html`<div class="field">
+    <label for=${id}>${label}</label>
+    <span class="input">
+      <${as} id=${id} aria-invalid=${error ? "true" : undefined} aria-describedby=${note ? `${id}-note` : undefined} ...${control}>${children}<//>
+    </span>
+    ${note && html`<small id="${id}-note" class=${error ? "toned bad" : "muted"}>${note}</small>`}
+  </div>`;
+}
+
+/** A labeled checkbox. @param {{label: string, [name: string]: unknown}} props */
+export function Checkbox({ label, ...control }) {
+  return html`<label class="checkbox"><input type="checkbox" ...${control} />${label}</label>`;
+}

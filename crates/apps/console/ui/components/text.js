@@ -1,0 +1,43 @@
+// Shows text from customers and colleagues harmlessly.
+
+import { stripBidiControls } from "../lib/i18n.js";
+import { html } from "../lib/preact.js";
+
+/** An HTTP or HTTPS link, without the punctuation that follows it in a sentence. */
+const LINK = /(https?:\/\/[!#-;=?-~]{0,2000}[\w/=#&%~+-])/;
+const TONES = ["blue", "teal", "violet", "rose"];
+
+/** Returns a name or another short value, isolated from the direction of the text around it. @param {string} text */
+export function plain(text) {
+  return html`<bdi>${stripBidiControls(text)}</bdi>`;
+}
+
+/** Guesses a message's language from its script, so that the browser picks the right glyphs and voice. @param {string} text @param {string} declared */
+function languageOf(text, declared) {
+  const isCjk = /[\u3040-\u30ff\u3400-\u9fff\uac00-\ud7af]/.test(text);
+  return isCjk === /^(zh|ja|ko)\b/.test(declared) ? declared || undefined : isCjk ? "zh" : "en";
+}
+
+/** @param {string} url */
+function link(url) {
+  // A link such as https://bank.example@evil.example hides its real host.
+  if (/^https?:\/\/[^/?#]*[@\\]/.test(url)) return url;
+  return html`<a href=${url} target="_blank" rel="noopener noreferrer nofollow ugc">${url}</a>`;
+}
+
+/**
+ * A message's text with its line breaks and safe links. `lang` is the conversation's language tag, and `decorate`
+ * can mark up the parts that are not links.
+ * @param {{text: string, lang?: string, decorate?: (part: string) => import("../lib/preact.js").Children}} props
+ */
+export function MessageText({ text, lang = "", decorate = (part) => part }) {
+  const parts = stripBidiControls(text).split(LINK).map((part, at) => (at % 2 ? link(part) : decorate(part)));
+  return html`<span class="message-text" dir="auto" lang=${languageOf(text, lang)}>${parts}</span>`;
+}
+
+/** A person's initials on a color that depends on the name. @param {{name: string, size?: "" | "s" | "m" | "l", children?: import("../lib/preact.js").Children}} props */
+export function Avatar({ name, size = "", children }) {
+  const letters = (name.match(/(?<![\p{L}\p{N}])\p{L}/gu) ?? ["?"]).slice(0, /^\p{Script=Han}/u.test(name) ? 1 : 2);
+  const hash = [...name].reduce((sum, letter) => sum + (letter.codePointAt(0) ?? 0), 0);
+  return html`<span class="avatar ${size} ${TONES[hash % TONES.length]}" aria-hidden="true">${letters.join("").toUpperCase()}${children}</span>`;
+}

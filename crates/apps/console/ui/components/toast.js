@@ -1,0 +1,36 @@
+// Short confirmations and errors in the corner of the window.
+
+import { ApiError } from "../lib/connect.js";
+import { html, signal } from "../lib/preact.js";
+import { icon } from "./icon.js";
+import { t } from "./messages.js";
+import { errorText } from "./states.js";
+
+const TOASTS_MAX = 3;
+const toasts = signal(/** @type {{text: string, tone: "ok" | "bad" | "accent"}[]} */ ([]));
+
+/** @param {object} entry */
+const dismiss = (entry) => (toasts.value = toasts.value.filter((other) => other !== entry));
+
+/** @param {string} text @param {"ok" | "bad" | "accent"} [tone] */
+export function toast(text, tone = "ok") {
+  const entry = { text, tone };
+  toasts.value = [...toasts.peek(), entry].slice(-TOASTS_MAX);
+  setTimeout(() => dismiss(entry), tone === "bad" ? 10_000 : 4_000);
+}
+
+/** Shows a failed call. Use it as `call(...).catch(toastError)`. @param {unknown} error */
+export function toastError(error) {
+  if (!(error instanceof ApiError)) throw error;
+  toast(errorText(error), "bad");
+}
+
+export function Toasts() {
+  return html`<div class="toasts" role="status">
+    ${toasts.value.map((entry) => html`<div key=${entry} class="toast ${entry.tone}">
+      ${icon(entry.tone === "bad" ? "circle-alert" : entry.tone === "ok" ? "circle-check" : "info")}
+      <p class="grow wrap">${entry.text}</p>
+      <button type="button" class="btn small square ghost" aria-label=${t("close")} onClick=${() => dismiss(entry)}>${icon("x")}</button>
+    </div>`)}
+  </div>`;
+}

@@ -1,0 +1,115 @@
+// Single requests in the Connect protocol with JSON bodies. Retries and failover are in `connection.js`.
+
+/** The package of each service that is not in `antiphon.api.v1`. @type {Record<string, string>} */
+const PACKAGES = {
+  ApiKeyService: "auth",
+  AuditService: "audit",
+  AuthService: "auth",
+  ConfigEditorService: "console",
+  ConsoleService: "console",
+  DeskService: "desk",
+  EventService: "webhooks",
+  SecretService: "auth",
+  TeamChatService: "teamchat",
+  UserService: "auth",
+  WallboardService: "wallboard",
+  WebhookService: "webhooks",
+  WidgetService: "widget",
+};
+/** The flag of the envelope that ends a stream. */
+const END_STREAM = 2;
+/** The size of an envelope's flags and length. */
+const HEADER_BYTES = 5;
+
+/** A failed call. `reason` is an `ErrorReason` without its prefix, or `NETWORK` if the node did not answer. */
+export class ApiError extends Error {
+  /** @param {{reason?: string, message?: string, metadata?: Record<string, string>, retryAfterMs?: number, customerText?: string}} body */
+  constructor(body) {
+    super(body.message);
+    this.reason = body.reason ?? "INTERNAL";
+    this.metadata = body.metadata ?? {};
+    this.retryAfterMs = body.retryAfterMs ?? 0;
+    this.customerText = body.customerText ?? "";
+  }
+}
+
+/** Returns the URL path of a method such as `AgentService/Reply`. @param {string} method */
+export function methodPath(method) {
+  return `/antiphon.${PACKAGES[method.slice(0, method.indexOf("/"))] ?? "api"}.v1.${method}`;
+}
+
+/** @param {string} type @param {string} token */
+function headers(type, token) {
+  return { "content-type": type, ...(token && { authorization: `Bearer ${token}` }) };
+}
+
+/** Treats anything but the node's own refusal, such as a proxy's error page, as a network failure. @param {unknown} error */
+export function toApiError(error) {
+  return error instanceof ApiError ? error : new ApiError({ reason: "NETWORK", message: String(error) });
+}
+
+/** @param {Response} response */
+async function failure(response) {
+  const body = await response.json();
+  return body.code ? new ApiError(body) : new Error(`HTTP ${response.status}`);
+}
+
+/**
+ * Makes one unary call.
+ * @param {string} url @param {string} method @param {unknown} request
+ * @param {{token: string, timeoutMs: number, signal?: AbortSignal}} options
+ * @returns {Promise<any>}
+ */
+export async function unary(url, method, request, { token, timeoutMs, signal }) {
+  const timeout = AbortSignal.timeout(timeoutMs);
+  const response = await fetch(url + methodPath(method), {
+    method: "POST",
+    headers: { ...headers("application/json", token), "connect-timeout-ms": String(timeoutMs) },
+    body: JSON.stringify(request),
+    signal: signal ? AbortSignal.any([signal, timeout]) : timeout,
+  });
+  if (!response.ok) throw await failure(response);
+  return response.json();
+}
+
+/**
+ * Sends one request on a streaming RPC, and yields the responses until the stream ends.
+ * @param {string} url @param {string} method @param {unknown} request
+ * @param {{token: string, signal: AbortSignal}} options
+ * @returns {AsyncGenerator<any>}
+ */
+export async function* serverStream(url, method, request, { token, signal }) {
+  const json = new TextEncoder().encode(JSON.stringify(request));
+  const body = new Uint8Array(HEADER_BYTES + json.length);
+  new DataView(body.buffer).setUint32(1, json.length);
+  body.set(json, HEADER_BYTES);
+  const response = await fetch(url + methodPath(method), {
+    method: "POST",
+    headers: headers("application/connect+json", token),
+    body,
+    signal,
+    // Without TLS, a browser opens at most six connections to a host. Requests without credentials
+    // have a pool of their own, so the streams of several tabs cannot block other requests.
+    credentials: url.startsWith("http:") ? "omit" : "same-origin",
+  });
+  if (!response.ok || !response.body) throw await failure(response);
+  const reader = response.body.getReader();
+  let buffer = new Uint8Array(0);
+  for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
+    const joined = new Uint8Array(buffer.length + chunk.value.length);
+    joined.set(buffer);
+    joined.set(chunk.value, buffer.length);
+    buffer = joined;
+    while (buffer.length >= HEADER_BYTES) {
+      const end = HEADER_BYTES + new DataView(buffer.buffer, buffer.byteOffset).getUint32(1);
+      if (buffer.length < end) break;
+      const message = JSON.parse(new TextDecoder().decode(buffer.subarray(HEADER_BYTES, end)));
+      if ((buffer[0] ?? 0) & END_STREAM) {
+        if (message.error) throw new ApiError(message.error);
+        return;
+      }
+      buffer = buffer.subarray(end);
+      yield message;
+    }
+  }
+}

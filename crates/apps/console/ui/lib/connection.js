@@ -1,0 +1,240 @@
+// A page's connection to the cluster: calls and streams that retry, and fail over to another site.
+//
+// Invariant: a retry sends the same request, so its request ID makes it take effect only once.
+
+import { ApiError, serverStream, toApiError, unary } from "./connect.js";
+import { computed, signal } from "./preact.js";
+
+/** The reasons for which another site may succeed. */
+const FAILOVER_REASONS = new Set(["NETWORK", "NODE_DRAINING", "NOT_LEADER", "QUORUM_LOST", "OUTCOME_UNKNOWN", "SPOOLED", "CLUSTER_FORMING"]);
+const CREDENTIAL_REASONS = new Set(["UNAUTHENTICATED", "TOKEN_EXPIRED"]);
+/** The reasons for which a retry would have to wait until staff act. */
+const LASTING_REASONS = new Set(["QUEUE_CLOSED", "QUEUE_PAUSED", "QUEUE_FULL", "WRAP_UP_TOO_EARLY"]);
+const ATTEMPT_MS = 6_000;
+const PATIENCE_MS = 20_000;
+const BACKOFF_MAX_MS = 3_000;
+/** How often the page checks that its node still answers. A dead network does not close a stream. */
+const PROBE_INTERVAL_MS = 5_000;
+
+/** Returns a new idempotency key. Unlike `crypto.randomUUID`, this also works without TLS. */
+export function newId() {
+  return Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, "0")).join("");
+}
+
+/** Resolves after `ms`, or as soon as `abort` fires. @param {number} ms @param {AbortSignal} [abort] @returns {Promise<void>} */
+export function sleep(ms, abort) {
+  return new Promise((resolve) => {
+    const finish = () => {
+      clearTimeout(timer);
+      abort?.removeEventListener("abort", finish);
+      resolve();
+    };
+    const timer = setTimeout(finish, abort?.aborted ? 0 : ms);
+    abort?.addEventListener("abort", finish);
+  });
+}
+
+/** Returns an exponential delay with jitter. @param {number} attempt */
+function backoffMs(attempt) {
+  return Math.min(BACKOFF_MAX_MS, 100 * 2 ** attempt) * (0.5 + Math.random() / 2);
+}
+
+export class Connection {
+  /** The bearer token. */
+  token = "";
+  /** Called when the token is refused. If it resolves to true, the request is repeated. @type {() => Promise<boolean>} */
+  renewToken = async () => false;
+  /** The latest description of the cluster. */
+  info = signal(/** @type {webConsole.GetConsoleInfoResponse | undefined} */ (undefined));
+  /** The origin to which requests go. */
+  url = signal(location.origin);
+  /** When a node last answered, in milliseconds since the Unix epoch. */
+  lastContactMs = Date.now();
+  /** How far the cluster's clock is ahead of the browser's. */
+  clockOffsetMs = 0;
+
+  #unreachable = signal(false);
+  #brokenStreams = signal(0);
+  /** The node of each open stream. @type {Map<AbortController, string>} */
+  #streams = new Map();
+
+  /** True while the page's data may be stale. */
+  reconnecting = computed(() => this.#unreachable.value || this.#brokenStreams.value > 0);
+  /** The endpoint in use, once it is known. */
+  endpoint = computed(() => {
+    const info = this.info.value;
+    const exact = info?.endpoints.find(({ url }) => url === this.url.value);
+    return exact ?? info?.endpoints.find(({ site }) => site === info.site);
+  });
+
+  /** Learns the other sites' addresses, and keeps checking that the current node answers. */
+  async start() {
+    await this.#probe();
+    void (async () => {
+      for (;;) {
+        await sleep(PROBE_INTERVAL_MS);
+        await this.#probe();
+      }
+    })();
+  }
+
+  async #probe() {
+    const options = { patienceMs: Infinity, anonymous: true, timeoutMs: 4_000 };
+    const info = await this.call("ConsoleService/GetConsoleInfo", {}, options).catch(() => undefined);
+    if (!info) return;
+    this.clockOffsetMs = Number(info.wallMs) - Date.now();
+    const next = { ...info, wallMs: /** @type {Int64} */ ("0") };
+    if (JSON.stringify(next) !== JSON.stringify(this.info.peek())) this.info.value = next;
+  }
+
+  /** Returns the cluster's time, in milliseconds since the Unix epoch. */
+  now() {
+    return Date.now() + this.clockOffsetMs;
+  }
+
+  /** Returns a site's name for display. @param {string} site */
+  siteName(site) {
+    return this.info.value?.endpoints.find((endpoint) => endpoint.site === site)?.siteName ?? site;
+  }
+
+  /** Sends later requests to a site, if its address is known. @param {string} site */
+  prefer(site) {
+    const info = this.info.peek();
+    if (this.endpoint.peek()?.site !== site) this.url.value = info?.endpoints.find((it) => it.site === site)?.url ?? this.url.peek();
+  }
+
+  /**
+   * Calls a unary RPC. Temporary failures are retried for `patienceMs`, at other sites if necessary.
+   * @template {keyof Calls} Method
+   * @param {Method} method
+   * @param {CallRequest<Method>} request
+   * @param {{signal?: AbortSignal, patienceMs?: number, timeoutMs?: number, anonymous?: boolean, avoidSite?: string}} [options]
+   *   `anonymous` sends no token. `avoidSite` sends the call to a node at any other site.
+   * @returns {Promise<Calls[Method]["response"]>}
+   * @throws {ApiError}
+   */
+  async call(method, request, { signal, patienceMs = PATIENCE_MS, timeoutMs = ATTEMPT_MS, anonymous, avoidSite } = {}) {
+    const deadline = Date.now() + patienceMs;
+    for (let attempt = 0; ; attempt++) {
+      const [url, token] = [this.#target(avoidSite, attempt), anonymous ? "" : this.token];
+      try {
+        const response = await unary(url, method, request, { token, timeoutMs, signal });
+        this.#answered();
+        return response;
+      } catch (thrown) {
+        const error = toApiError(thrown);
+        if (signal?.aborted) throw error;
+        const delayMs = await this.#recover(error, url, token, attempt);
+        if (delayMs === undefined || (delayMs > 0 && Date.now() + delayMs > deadline)) throw error;
+        await sleep(delayMs, signal);
+      }
+    }
+  }
+
+  /**
+   * Reads a streaming RPC until `signal` fires, and reopens it after every temporary failure.
+   * @template {keyof Streams} Method
+   * @param {Method} method
+   * @param {() => Input<Streams[Method]["request"]>} request Builds the request for each attempt, with the current cursor.
+   * @param {(response: Streams[Method]["response"]) => void} onResponse
+   * @param {AbortSignal} signal
+   * @throws {ApiError} If the stream is refused permanently.
+   */
+  async stream(method, request, onResponse, signal) {
+    let isBroken = false;
+    const setBroken = (/** @type {boolean} */ broken) => {
+      if (broken !== isBroken) this.#brokenStreams.value += broken ? 1 : -1;
+      isBroken = broken;
+    };
+    try {
+      for (let attempt = 0; !signal.aborted; attempt++) {
+        const [url, token, openedMs] = [this.url.peek(), this.token, Date.now()];
+        const error = await this.#read(url, method, request(), signal, (response) => {
+          setBroken(false);
+          onResponse(response);
+        });
+        if (signal.aborted) return;
+        if (Date.now() - openedMs > 2 * BACKOFF_MAX_MS) attempt = 0;
+        const delayMs = await this.#recover(error, url, token, attempt);
+        if (delayMs === undefined) throw error;
+        setBroken(true);
+        await sleep(delayMs, signal);
+      }
+    } finally {
+      setBroken(false);
+    }
+  }
+
+  /**
+   * Reads one attempt of a stream, and returns why it ended.
+   * @param {string} url @param {string} method @param {unknown} request @param {AbortSignal} signal
+   * @param {(response: any) => void} onResponse
+   */
+  async #read(url, method, request, signal, onResponse) {
+    const attempt = new AbortController();
+    this.#streams.set(attempt, url);
+    try {
+      const options = { token: this.token, signal: AbortSignal.any([signal, attempt.signal]) };
+      for await (const response of serverStream(url, method, request, options)) {
+        if (response.interrupted) return new ApiError({ reason: "QUORUM_LOST" });
+        if (response.ended) {
+          const reason = response.ended.reason.replace("ERROR_REASON_", "");
+          return new ApiError({ reason, message: reason, retryAfterMs: Number(response.ended.retryAfterMs) || (reason === "SLOW_CONSUMER" ? 1 : 0) });
+        }
+        this.#answered();
+        try {
+          onResponse(response);
+        } catch (bug) {
+          reportError(bug);
+        }
+      }
+      return new ApiError({ reason: "NODE_DRAINING" });
+    } catch (thrown) {
+      return toApiError(thrown);
+    } finally {
+      attempt.abort();
+      this.#streams.delete(attempt);
+    }
+  }
+
+  #answered() {
+    this.lastContactMs = Date.now();
+    this.#unreachable.value = false;
+  }
+
+  /** @param {string | undefined} avoidSite @param {number} attempt */
+  #target(avoidSite, attempt) {
+    if (!avoidSite || this.endpoint.peek()?.site !== avoidSite) return this.url.peek();
+    const others = this.info.peek()?.endpoints.filter(({ site }) => site !== avoidSite) ?? [];
+    return others[attempt % others.length]?.url ?? this.url.peek();
+  }
+
+  /**
+   * Prepares a retry, and returns the delay before it, or undefined if the error is final.
+   * @param {ApiError} error @param {string} url @param {string} token @param {number} attempt
+   */
+  async #recover(error, url, token, attempt) {
+    if (CREDENTIAL_REASONS.has(error.reason) && token) {
+      return token !== this.token || (await this.renewToken()) ? Math.min(attempt, 1) * backoffMs(attempt) : undefined;
+    }
+    if (!FAILOVER_REASONS.has(error.reason)) {
+      return error.retryAfterMs > 0 && !LASTING_REASONS.has(error.reason) ? Math.max(error.retryAfterMs, backoffMs(attempt)) : undefined;
+    }
+    if (error.reason === "NETWORK") {
+      for (const [stream, node] of this.#streams) if (node === url) stream.abort();
+      if (url === this.url.peek()) this.#unreachable.value = true;
+    }
+    // Requests that fail together move the page only once.
+    if (url === this.url.peek()) this.#moveOn();
+    return backoffMs(attempt);
+  }
+
+  #moveOn() {
+    const endpoints = this.info.peek()?.endpoints ?? [];
+    const urls = [...new Set([...endpoints.map(({ url }) => url), location.origin])];
+    this.url.value = urls[(urls.indexOf(this.url.peek()) + 1) % urls.length] ?? location.origin;
+  }
+}
+
+/** The page's connection. */
+export const connection = new Connection();

@@ -1,0 +1,113 @@
+// The fixtures and assertions that the browser tests share.
+
+import { randomUUID } from "node:crypto";
+
+import AxeBuilder from "@axe-core/playwright";
+import { test as base, expect } from "@playwright/test";
+
+import { apiClient, extendRoutingConfig, startDevCluster } from "./cluster.js";
+
+export { expect };
+export const PASSWORD = "correct horse battery staple";
+export const newId = () => randomUUID();
+
+/** Text that must be shown literally, without running or breaking the layout. */
+export const HOSTILE = '<img src=x onerror=alert(1)><script>alert(1)</script> javascript:alert(1) \u202Egpj.exe';
+
+/**
+ * Adds a queue, a channel account with a widget, two agents and a supervisor, all with unique names, so that tests
+ * can share a cluster. The account's conversations enter the queue unless an intake rule matches their language.
+ */
+export async function createTeam({ api, url }, { site = "fra", queueOptions = 'wrap_up = "mandatory"' } = {}) {
+  const id = newId().slice(0, 6);
+  const team = { queue: `queue-${id}`, account: `web-${id}`, team: `team-${id}`, agent: `ada-${id}`, colleague: `ben-${id}`, supervisor: `sue-${id}` };
+  const people = [[team.agent, "Ada Lovelace", "ROLE_AGENT"], [team.colleague, "Ben Okafor", "ROLE_AGENT"], [team.supervisor, "Sue Tanaka", "ROLE_SUPERVISOR"]];
+  const agent = ([name, displayName]) => `[agent.${name}]\nname = "${displayName}"\nsite = "${site}"\nteam = "${team.team}"\nskills = { skill-${id} = 5 }\n`;
+  const { version, toml } = await api("ClusterService/GetRoutingConfig");
+  const edits = [{ path: ["skill", `skill-${id}`], valueJson: '"A test skill"' }];
+  const withSkill = (await api("ConfigEditorService/EditRoutingConfig", { toml, edits })).toml;
+  await api("ClusterService/ApplyRoutingConfig", { requestId: newId(), toml: withSkill, expectedVersion: version });
+  await extendRoutingConfig(api, [
+    `[queue.${team.queue}]\nskills = { skill-${id} = 1 }\n${queueOptions}\n`,
+    `[channel_account.${team.account}]\nchannel = "web"\nsite = "${site}"\nqueue = "${team.queue}"\n`,
+    ...people.map(agent),
+  ].join("\n"));
+  for (const [name, displayName, role] of people) {
+    await api("UserService/AddUser", { requestId: newId(), name, displayName, role, password: PASSWORD, agent: name });
+  }
+  await api("WidgetService/SetWidgetSettings", { requestId: newId(), account: team.account, settings: { enabled: true } });
+
+  /** Opens a conversation as a new visitor. The result's `api` calls as that visitor. */
+  async function openConversation(text = "Hello", displayName = "Casey Customer") {
+    const { token } = await apiClient(url)("AuthService/CreateVisitorToken", { account: team.account });
+    const visitor = apiClient(url, token);
+    const { conversationId } = await visitor("ConversationService/Open", { requestId: newId(), text, displayName });
+    return { conversationId, api: visitor };
+  }
+  return { ...team, openConversation };
+}
+
+/** Signs in through the form, and opens `path`. The sample user `admin` has the password `dev`. */
+export async function signIn(page, url, user, path, password = user === "admin" ? "dev" : PASSWORD) {
+  await page.goto(url + path);
+  await page.getByLabel("User name").fill(user);
+  await page.getByLabel("Password").fill(password);
+  await page.getByRole("button", { name: "Sign in", exact: true }).click();
+  await expect(page.getByRole("navigation", { name: "Main" })).toBeVisible();
+}
+
+/** Checks the page with axe-core in both themes. With SCREENSHOTS=1, it also saves `screenshots/NAME-THEME.png`. */
+export async function expectAccessible(page, name) {
+  for (const colorScheme of ["dark", "light"]) {
+    await page.emulateMedia({ colorScheme, reducedMotion: "reduce" });
+    if (process.env.SCREENSHOTS) await page.screenshot({ path: `screenshots/${name}-${colorScheme}.png` });
+    const { violations } = await new AxeBuilder({ page }).analyze();
+    const found = violations.flatMap(({ id, nodes }) => nodes.map((node) => `${id}: ${node.html} ${node.failureSummary}`));
+    expect(found, `${name}, ${colorScheme}`).toEqual([]);
+  }
+}
+
+/** Collects uncaught errors, alerts and Content-Security-Policy violations from every page of a context. */
+function watchForProblems(context, problems) {
+  context.on("weberror", (error) => problems.push(error.error().stack));
+  context.on("dialog", (dialog) => {
+    if (dialog.type() === "beforeunload") return dialog.accept();
+    problems.push(`unexpected dialog: ${dialog.message()}`);
+    return dialog.dismiss();
+  });
+  context.on("console", (message) => {
+    const text = message.text();
+    if (/Content Security Policy|Trusted/.test(text) && !text.includes("frame-ancestors")) problems.push(text);
+  });
+}
+
+export const test = base.extend({
+  /** A three-site `antiphon dev` cluster without demo traffic, shared by the worker's tests. */
+  cluster: [
+    async ({}, use) => {
+      const cluster = await startDevCluster();
+      await use(cluster);
+      await cluster.stop();
+    },
+    { scope: "worker", timeout: 120_000 },
+  ],
+  team: async ({ cluster }, use) => use(await createTeam(cluster)),
+  context: async ({ context }, use) => {
+    const problems = [];
+    watchForProblems(context, problems);
+    await use(context);
+    expect(problems).toEqual([]);
+  },
+  /** Opens a page in a new browser context, as another person would. */
+  newPerson: async ({ browser }, use) => {
+    const [contexts, problems] = [[], []];
+    await use(async (options) => {
+      const context = await browser.newContext(options);
+      watchForProblems(context, problems);
+      contexts.push(context);
+      return context.newPage();
+    });
+    await Promise.all(contexts.map((context) => context.close()));
+    expect(problems).toEqual([]);
+  },
+});
