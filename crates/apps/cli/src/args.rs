@@ -230,7 +230,7 @@ pub struct DevArgs {
     /// Print only addresses and errors.
     #[arg(long)]
     pub headless: bool,
-    /// Do not play sample conversations.
+    /// Start without the demo: no simulated traffic, no sample data and no chat on the demo page.
     #[arg(long)]
     pub no_demo: bool,
     /// Simulate intercontinental network latency between the sites.

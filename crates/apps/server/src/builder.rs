@@ -199,8 +199,8 @@ pub(crate) struct NodeDeps {
     pub(crate) isolation: NetworkIsolation,
     /// The external intake hook that routes new conversations, if one is configured.
     pub(crate) hook: Option<Arc<IntakeHookClient>>,
-    /// True if the node accepts the well-known credentials of `antiphon dev`.
-    pub(crate) dev_credentials: bool,
+    /// How the node differs from a production node.
+    pub(crate) mode: crate::start::RunMode,
 }
 
 fn is_current(control: GroupHandle<ControlMachine>) -> IsCurrent {
@@ -600,7 +600,8 @@ pub(crate) async fn build_node(
     let context = service_context(env, (&storage, &deps), (&control, &inner), stop.token());
     let keys = connect_keys(&storage, (&control, &inner), &context);
     let peer = serve_peers(env, peer_port, &control, (&inner, keys.clone()));
-    let features = crate::services::start(&context, keys.clone(), deps.dev_credentials).await?;
+    let features =
+        crate::services::start(&context, keys.clone(), deps.mode.dev_credentials).await?;
     let client_services = serve_clients(
         (config, env),
         listeners.api,

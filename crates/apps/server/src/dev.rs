@@ -24,8 +24,9 @@ use topology::ControlState;
 use tracing::Instrument;
 
 use crate::TimingProfile;
-use crate::start::{Node, archive_options, run_with_archive_options};
+use crate::start::{Node, RunMode, archive_options, run_with_archive_options};
 
+pub use codec::routing_toml::SAMPLE as SAMPLE_ROUTING_CONFIG;
 pub use wan::{WanLinks, one_way};
 
 /// The name and region of each site, in the order of node IDs and ports.
@@ -64,6 +65,9 @@ pub struct DevOptions {
     pub routing_config: Option<String>,
     /// Whether all sites share one cell. Otherwise, each site has its own.
     pub one_cell: bool,
+    /// Whether a drill closes the site's client connections. Otherwise, they fall silent, as they do
+    /// in production, and clients fail over only after a timeout.
+    pub drills_reset_clients: bool,
     /// The browser origins that CORS allows.
     pub origins: Vec<String>,
     /// Tracing settings for all nodes.
@@ -87,6 +91,7 @@ impl Default for DevOptions {
             profile: None,
             routing_config: None,
             one_cell: true,
+            drills_reset_clients: false,
             origins: Vec::new(),
             telemetry: TelemetryConfig::default(),
             intake: IntakeConfig::default(),
@@ -193,7 +198,7 @@ pub async fn dev_with(
         .iter()
         .map(|config| node_env(&env, &options, &links, config))
         .collect();
-    let sample = || codec::routing_toml::SAMPLE.to_owned();
+    let sample = || SAMPLE_ROUTING_CONFIG.to_owned();
     let init_options = InitOptions {
         profile: Some(options.profile()),
         routing_config: Some(options.routing_config.clone().unwrap_or_else(sample)),
@@ -209,7 +214,7 @@ pub async fn dev_with(
     }
     let start = |config: Config, env| {
         let archive = archive(&config);
-        start(config, env, options.process.clone(), archive)
+        start(config, env, &options, archive)
     };
     let first = start(configs[0].clone(), envs[0].clone()).await?;
     let seed = first.addresses().peer.to_string();
@@ -235,12 +240,16 @@ pub async fn dev_with(
 async fn start(
     config: Config,
     env: Env,
-    process: ProcessHandles,
+    options: &DevOptions,
     archive: ArchiveOptions,
 ) -> Result<Node, NodeError> {
     let span = env.edge.span().clone();
     let layered = LayeredConfig::from_program(config);
-    let running = run_with_archive_options(layered, env, process, archive, true);
+    let mode = RunMode {
+        dev_credentials: true,
+        drills_reset_clients: options.drills_reset_clients,
+    };
+    let running = run_with_archive_options(layered, env, options.process.clone(), archive, mode);
     running.instrument(span).await
 }
 

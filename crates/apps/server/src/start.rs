@@ -253,17 +253,26 @@ pub async fn run_in_process(
     process: ProcessHandles,
 ) -> Result<Node, NodeError> {
     let archive = archive_options(&layered.config);
-    run_with_archive_options(layered, env, process, archive, false).await
+    run_with_archive_options(layered, env, process, archive, RunMode::default()).await
+}
+
+/// How a node of the `dev` cluster, which listens only on loopback, differs from a production node.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct RunMode {
+    /// Whether the node accepts the well-known credential `dev`.
+    pub(crate) dev_credentials: bool,
+    /// Whether a drill closes client connections instead of suspending them.
+    pub(crate) drills_reset_clients: bool,
 }
 
 /// Starts a node with explicit archive limits. The configuration can express them only in days and
-/// whole GiB. Only the `dev` cluster, which listens on loopback, sets `dev_credentials`.
+/// whole GiB.
 pub(crate) async fn run_with_archive_options(
     layered: LayeredConfig,
     env: Env,
     process: ProcessHandles,
     archive: ArchiveOptions,
-    dev_credentials: bool,
+    mode: RunMode,
 ) -> Result<Node, NodeError> {
     let config = layered.config.clone();
     let problems = config.problems();
@@ -278,7 +287,7 @@ pub(crate) async fn run_with_archive_options(
         hook: IntakeHookClient::new(&config.intake, &env).await?,
         live: LiveConfig::new(layered, process.settings),
         logs: process.logs,
-        dev_credentials,
+        mode,
         started: Instant::now(),
         isolation,
     };
@@ -306,6 +315,9 @@ async fn start(
 ) -> Result<Node, NodeError> {
     check_open_file_limit(config, env)?;
     let mut listeners = bind(config, env).await?;
+    if deps.mode.drills_reset_clients {
+        listeners.api = deps.isolation.reset_while_isolated(listeners.api);
+    }
     let storage = open(config, env, &listeners.advertised, archive).await?;
     listeners.api = crate::api_tls::secure((config, env), listeners.api, stop.token()).await?;
     let dir = storage.dir.clone();

@@ -5,6 +5,8 @@
 //! `status` crate checks that the cluster can tolerate a drill, and `drill` decides
 //! when it ends.
 
+mod reset;
+
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -53,6 +55,15 @@ impl NetworkIsolation {
             network: Arc::new(network),
             ..env
         }
+    }
+
+    /// Wraps a listener so that its connections fail while the node is isolated, instead of blocking.
+    /// Their clients then notice the isolation at once, as if the process had crashed.
+    pub fn reset_while_isolated(&self, listener: Box<dyn Listener>) -> Box<dyn Listener> {
+        Box::new(reset::ResettingListener {
+            inner: listener,
+            is_isolated: self.is_isolated.subscribe(),
+        })
     }
 
     /// Starts or ends the isolation. Returns true if the state changed.

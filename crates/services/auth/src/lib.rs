@@ -43,7 +43,7 @@ use service_kit::{CONTROL_GROUP, Entity, Order, Page, Registry, Scan, ServiceCon
 use tokio::sync::watch;
 
 pub use api_keys::SCOPES;
-pub use samples::SAMPLE_USERS;
+pub use samples::{SAMPLE_USERS, SampleUser};
 pub use tokens::{recovery_token, setup_token};
 
 /// The service's public API.

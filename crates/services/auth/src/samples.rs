@@ -8,44 +8,83 @@ use service_kit::{CONTROL_GROUP, Transaction};
 use crate::Auth;
 use crate::store::User;
 
-/// The sample users of `antiphon dev`. The agents are those of the sample routing configuration.
-pub const SAMPLE_USERS: [(&str, Role); 5] = [
-    ("admin", Role::Admin),
-    ("supervisor", Role::Supervisor),
-    ("li-wei", Role::Agent),
-    ("wang-fang", Role::Agent),
-    ("zhang-min", Role::Agent),
+/// A user of `antiphon dev`.
+#[derive(Clone, Copy, Debug)]
+pub struct SampleUser {
+    /// The name to sign in with.
+    pub name: &'static str,
+    /// The name that colleagues see.
+    pub display_name: &'static str,
+    /// The user's role.
+    pub role: Role,
+    /// The agent that the user works as. Empty if there is none.
+    pub agent: &'static str,
+}
+
+const fn sample(
+    name: &'static str,
+    display_name: &'static str,
+    role: Role,
+    agent: &'static str,
+) -> SampleUser {
+    SampleUser {
+        name,
+        display_name,
+        role,
+        agent,
+    }
+}
+
+/// The sample users of `antiphon dev`. The agents `sam`, `mia` and `noah` exist only in the demo's
+/// routing configuration. Without it, their users can sign in but cannot start an agent session.
+pub const SAMPLE_USERS: [SampleUser; 7] = [
+    sample("admin", "Alex Morgan", Role::Admin, ""),
+    sample("supervisor", "Sam Rivera", Role::Supervisor, "sam"),
+    sample("mia", "Mia Hoffmann", Role::Agent, "mia"),
+    sample("noah", "Noah Bennett", Role::Agent, "noah"),
+    sample("li-wei", "李伟", Role::Agent, "li-wei"),
+    sample("wang-fang", "王芳", Role::Agent, "wang-fang"),
+    sample("zhang-min", "张敏", Role::Agent, "zhang-min"),
 ];
 
-/// Creates the missing sample users. Does nothing outside `antiphon dev`.
+/// Creates the missing sample users, and completes those that an earlier version stored without a
+/// display name. Does nothing outside `antiphon dev`.
 pub(crate) async fn create(auth: &Auth) -> Result<(), Refusal> {
     if !auth.deps.dev_credentials {
         return Ok(());
     }
-    for (name, role) in SAMPLE_USERS {
-        if auth
-            .context
-            .store
-            .local_control()
-            .get::<User>(name)?
-            .is_some()
-        {
-            continue;
-        }
-        let user = User {
-            name: name.to_owned(),
-            role: role.into(),
-            agent: if role == Role::Agent { name } else { "" }.to_owned(),
-            created_wall_ms: auth.now_ms(),
-            sample: true,
-            ..User::default()
-        };
+    let store = &auth.context.store;
+    for sample in SAMPLE_USERS {
         let mut transaction = Transaction::default();
-        user.save(transaction.require_absent::<User>(name));
-        auth.context
-            .store
-            .commit(CONTROL_GROUP, transaction)
-            .await?;
+        let stored = store.local_control().get::<User>(sample.name)?;
+        match stored {
+            None => {
+                let user = User {
+                    name: sample.name.to_owned(),
+                    display_name: sample.display_name.to_owned(),
+                    role: sample.role.into(),
+                    agent: sample.agent.to_owned(),
+                    created_wall_ms: auth.now_ms(),
+                    sample: true,
+                    ..User::default()
+                };
+                user.save(transaction.require_absent::<User>(sample.name));
+            }
+            Some(stored) if is_incomplete(&stored.value, sample) => {
+                let mut user = stored.value.clone();
+                user.display_name = sample.display_name.to_owned();
+                if user.agent.is_empty() {
+                    user.agent = sample.agent.to_owned();
+                }
+                transaction.update(&stored, &user);
+            }
+            Some(_) => continue,
+        }
+        store.commit(CONTROL_GROUP, transaction).await?;
     }
     Ok(())
+}
+
+fn is_incomplete(user: &User, sample: SampleUser) -> bool {
+    user.sample && user.display_name.is_empty() && user.role() == sample.role
 }

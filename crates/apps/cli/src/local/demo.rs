@@ -1,206 +1,102 @@
-//! Demo traffic for `antiphon dev`: plays sample dialogues so that the contact center shows
-//! activity.
+//! The demo of `antiphon dev`: sample data, and simulated customers and agents that keep the contact
+//! center busy.
 //!
-//! The demo uses only the public API and runs until the process exits. See `replay` for playing
-//! recorded dialogues. Unlike a replay, the demo does not mark its traffic as synthetic, because its
-//! purpose is to fill the statistics of a development cluster.
+//! The demo uses only the public API. Unlike `replay`, it does not mark its traffic as synthetic,
+//! because its purpose is to fill the statistics of a development cluster.
+//!
+//! `routing` extends the sample routing configuration, `seed` stores the sample data, and `model`
+//! decides when customers arrive. `customer` and `agent` play the dialogues in `sample`.
 
+mod agent;
+mod customer;
+mod model;
+mod routing;
 mod sample;
+mod seed;
 
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use client::{
-    AgentLogin, AgentSessionEvent, AgentSessionHandle, Client, ConversationEvent, Options, api,
-};
-use platform::Executor;
-use tokio::sync::oneshot;
-use tokio::time::{sleep, timeout};
+use client::{CallError, Client, Options};
+use futures::StreamExt as _;
+use futures::future::{join, join_all};
+use futures::stream::FuturesUnordered;
+use platform::Random;
+use server::dev::SITES;
+use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use sample::{DemoDialogue, DemoSpeaker};
+use model::{FLOWS, ROSTER};
 
-/// Interval between new conversations.
-const ARRIVAL_INTERVAL: Duration = Duration::from_secs(4);
-/// Pause between two turns of a dialogue.
-const TURN_PAUSE: Duration = Duration::from_millis(1_500);
-/// Delay before a demo agent accepts an offer, to simulate reading it.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(800);
-/// How long a demo customer waits for an agent before giving up.
-const ACCEPT_TIMEOUT: Duration = Duration::from_secs(120);
-/// Number of demo agents per language. The remaining agents are free for users to experiment with.
-const AGENTS_PER_LANGUAGE: usize = 2;
-/// The prefix of the IDs of the demo's simulated customers.
-const CUSTOMER_PREFIX: &str = "demo-";
+pub use routing::routing_config;
+pub use seed::prepare;
 
-/// The session of the agent that accepted a conversation, and the owner epoch (fencing token) that
-/// the agent's actions must carry.
-type DemoAssignment = (AgentSessionHandle, u64);
+/// The channel account of the widget on the demo page.
+const VISITOR_ACCOUNT: &str = "demo";
+/// How long a simulated person retries a call. It outlasts a failover.
+const CALL_BUDGET: Duration = Duration::from_secs(60);
 
-/// The demo customers that are waiting for an agent, by customer key.
-#[derive(Clone, Default)]
-struct WaitingCustomers(Arc<Mutex<HashMap<String, oneshot::Sender<DemoAssignment>>>>);
-
-impl WaitingCustomers {
-    fn register(&self, customer: &str) -> oneshot::Receiver<DemoAssignment> {
-        let (assigned, wait) = oneshot::channel();
-        let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        waiting.insert(customer.to_owned(), assigned);
-        wait
-    }
-
-    fn take(&self, customer: &str) -> Option<oneshot::Sender<DemoAssignment>> {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .remove(customer)
-    }
-}
-
-/// Signs in the demo agents and plays the sample dialogues in an endless loop.
-pub async fn play(addresses: Vec<String>, executor: Executor) {
-    let client = Client::connect(addresses, Options::default());
-    let client = match client.and_then(|client| client.with_token(auth::DEV_TOKEN)) {
-        Ok(client) => client,
+/// Runs the simulated agents and customers until the future is dropped. `addresses` are the API
+/// addresses in the order of [`SITES`].
+pub async fn play(addresses: Vec<String>, random: Random) {
+    let clients = (0..SITES.len()).map(|site| site_client(&addresses, site));
+    let clients: Vec<Client> = match clients.collect() {
+        Ok(clients) => clients,
         Err(error) => return tracing::error!(%error, "cannot start the demo"),
     };
-    let waiting = WaitingCustomers::default();
-    match client.supervisor().agents("").await {
-        Ok(all) => sign_in_agents(&client, all.agents, &waiting, &executor),
-        Err(error) => return tracing::error!(%error, "cannot list agents for the demo"),
+    let mut agents = Vec::new();
+    for member in &ROSTER {
+        agents.push(agent::work(&clients[member.site], member, &random));
     }
-    for (count, dialogue) in sample::DIALOGUES.iter().cycle().enumerate() {
-        let play = run_dialogue(client.clone(), dialogue, count, waiting.clone());
-        executor.spawn("demo dialogue", play).detach();
-        sleep(ARRIVAL_INTERVAL).await;
-    }
+    join(join_all(agents), admit_customers(&clients, &random)).await;
 }
 
-/// Starts sessions for the first `AGENTS_PER_LANGUAGE` agents of each language.
-fn sign_in_agents(
-    client: &Client,
-    agents: Vec<api::AgentSummary>,
-    waiting: &WaitingCustomers,
-    executor: &Executor,
-) {
-    let mut signed_in: HashMap<String, usize> = HashMap::new();
-    for agent in agents {
-        let needed = agent
-            .languages
-            .keys()
-            .any(|language| signed_in.get(language).copied().unwrap_or(0) < AGENTS_PER_LANGUAGE);
-        if needed {
-            for language in agent.languages.keys() {
-                *signed_in.entry(language.clone()).or_default() += 1;
+/// Returns a client that prefers one site and fails over to the others.
+fn site_client(addresses: &[String], site: usize) -> Result<Client, CallError> {
+    let options = Options {
+        call_budget: CALL_BUDGET,
+        ..Options::default()
+    };
+    let nearest_first = addresses.iter().cycle().skip(site).take(addresses.len());
+    Client::connect(nearest_first, options)?.with_token(auth::DEV_TOKEN)
+}
+
+/// Starts customers as the arrival model dictates. The model bounds their number.
+async fn admit_customers(clients: &[Client], random: &Random) {
+    let started = Instant::now();
+    let mut present = [0; FLOWS.len()];
+    let mut visits = FuturesUnordered::new();
+    let mut seconds = interval(Duration::from_secs(1));
+    seconds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            biased;
+            Some(index) = visits.next() => {
+                let index: usize = index;
+                present[index] -= 1;
             }
-            let work = run_agent(
-                client.clone(),
-                agent.agent,
-                waiting.clone(),
-                executor.clone(),
-            );
-            executor.spawn("demo agent", work).detach();
-        }
-    }
-}
-
-async fn run_agent(client: Client, agent: String, waiting: WaitingCustomers, executor: Executor) {
-    let mut session = client.agent().start_session(AgentLogin {
-        agent,
-        ready: true,
-        ..AgentLogin::default()
-    });
-    while let Some(event) = session.next().await {
-        if let AgentSessionEvent::Offer(offer) = event {
-            let summary = offer.conversation.clone().unwrap_or_default();
-            if summary.customer.starts_with(CUSTOMER_PREFIX) {
-                executor
-                    .spawn(
-                        "demo accept",
-                        accept(session.handle(), offer, waiting.clone()),
-                    )
-                    .detach();
+            _ = seconds.tick() => {
+                for index in 0..FLOWS.len() {
+                    let percent = model::arrival_percent(index, started.elapsed(), present[index]);
+                    if random.below(100) < percent {
+                        present[index] += 1;
+                        visits.push(visit(clients, index, random));
+                    }
+                }
             }
         }
     }
 }
 
-async fn accept(handle: AgentSessionHandle, offer: api::Offer, waiting: WaitingCustomers) {
-    handle.ack_offer(&offer.offer_id);
-    sleep(ACCEPT_PAUSE).await;
-    let Ok(done) = handle.accept(&offer).await else {
-        return; // The offer expired or was withdrawn.
-    };
-    let customer = offer.conversation.unwrap_or_default().customer;
-    if let Some(assigned) = waiting.take(&customer) {
-        assigned.send((handle, done.owner_epoch)).ok();
+/// Plays one customer of the flow at `index`, and returns that index.
+async fn visit(clients: &[Client], index: usize, random: &Random) -> usize {
+    let flow = &FLOWS[index];
+    if let Err(error) = customer::visit(&clients[flow.site], flow, random).await {
+        tracing::info!(%error, "a simulated customer left early");
     }
+    index
 }
 
-async fn run_dialogue(
-    client: Client,
-    dialogue: &'static DemoDialogue,
-    count: usize,
-    waiting: WaitingCustomers,
-) {
-    let customer = format!("{CUSTOMER_PREFIX}{count}-{}", client.request_id());
-    let wait = waiting.register(&customer);
-    if let Err(error) = play_turns(&client, dialogue, &customer, wait).await {
-        tracing::info!(%error, "a demo dialogue ended early");
-    }
-    waiting.take(&customer);
-}
-
-async fn play_turns(
-    client: &Client,
-    dialogue: &DemoDialogue,
-    customer: &str,
-    wait: oneshot::Receiver<DemoAssignment>,
-) -> anyhow::Result<()> {
-    let customers = client.customer();
-    let opened = customers
-        .open(api::OpenRequest {
-            account: dialogue.account.to_owned(),
-            customer: customer.to_owned(),
-            display_name: dialogue.name.to_owned(),
-            language: dialogue.language.to_owned(),
-            topics: vec![dialogue.topic.to_owned()],
-            text: dialogue.opening.to_owned(),
-            ..Default::default()
-        })
-        .await?;
-    let id = &opened.conversation_id;
-    let mut stream = customers.stream_conversation(id, 0);
-    let writer = stream.writer();
-    let reading = async {
-        while !matches!(
-            stream.next().await,
-            None | Some(ConversationEvent::Ended(_))
-        ) {}
-    };
-    let talking = async {
-        let (handle, epoch) = timeout(ACCEPT_TIMEOUT, wait).await??;
-        for (side, text) in dialogue.turns {
-            sleep(TURN_PAUSE).await;
-            match side {
-                DemoSpeaker::Customer => drop(writer.send(text).await?),
-                DemoSpeaker::Agent => drop(handle.reply(id, epoch, text).await?),
-            }
-        }
-        sleep(TURN_PAUSE).await;
-        handle.close(id, epoch, "answered").await?;
-        handle.finish_wrap_up(id, epoch).await.ok(); // The queue may have no wrap-up.
-        let rate = api::RateRequest {
-            conversation_id: id.clone(),
-            score: 5,
-            ..Default::default()
-        };
-        customers.rate(rate).await?;
-        anyhow::Ok(())
-    };
-    tokio::select! {
-        biased;
-        done = talking => done,
-        () = reading => Ok(()),
-    }
+/// Returns a random element, or `None` if there is none.
+fn choose<T: Copy>(items: &[T], random: &Random) -> Option<T> {
+    let index = usize::try_from(random.below(items.len() as u64)).ok()?;
+    items.get(index).copied()
 }

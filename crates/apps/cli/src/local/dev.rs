@@ -1,12 +1,12 @@
 //! `antiphon dev`: runs a three-site development cluster in one process.
 //!
-//! The command needs no configuration files. It prints the addresses to connect to and some
-//! commands to try. The nodes are started by the server's `dev` module, and sample traffic comes
-//! from `demo`.
+//! The command needs no configuration files. It prints the URL to open, the addresses to connect to
+//! and some commands to try. The nodes are started by the server's `dev` module, and sample data and
+//! traffic come from `demo`.
 
 use config::Config;
+use platform::Env;
 use platform::real::Threads;
-use platform::{Env, Executor};
 use server::ProcessHandles;
 use server::dev::{DevCluster, DevOptions, SITES};
 use telemetry::log::{LogContext, LogHandles};
@@ -52,6 +52,8 @@ async fn run(
         data: args.data.clone(),
         wan: args.wan,
         one_cell: args.one_cell,
+        routing_config: (!args.no_demo).then(demo::routing_config),
+        drills_reset_clients: true,
         origins: args.origins.clone(),
         process: ProcessHandles {
             logs: Some(logs),
@@ -73,19 +75,16 @@ async fn run(
     let ready = tokio::select! {
         biased;
         () = signals.next() => None,
-        () = dev.all_cells_running() => Some(Ok(())),
+        () = prepare(&args, &dev) => Some(Ok(())),
         error = dev.failure() => Some(Err(CliError::new(error.to_string()))),
     };
     let result = match ready {
         None => Ok(Exit::Ok),
         Some(Err(failure)) => Err(failure),
         Some(Ok(())) => {
-            if let Err(error) = create_sample_users(&dev).await {
-                eprintln!("warning: cannot create the sample users yet: {error}");
-            }
             let endpoints = DevAddresses::from_cluster(&dev);
             out!("{}", banner(&args, &endpoints, terminal));
-            run_until_signal(&args, &dev, &env.edge, &mut signals).await
+            run_until_signal(&args, &dev, &env, &mut signals).await
         }
     };
     signals.exit_on_next(&env.edge);
@@ -93,29 +92,41 @@ async fn run(
     result
 }
 
-/// Creates the sample users, which the nodes do when the users are first listed.
-async fn create_sample_users(dev: &DevCluster) -> Result<(), client::CallError> {
+/// Waits until the cluster runs, and stores the sample users and the demo's data. Failures are only
+/// reported, because the cluster is useful without that data.
+async fn prepare(args: &DevArgs, dev: &DevCluster) {
+    dev.all_cells_running().await;
+    match create_sample_users(dev).await {
+        Err(error) => eprintln!("warning: cannot create the sample users and data: {error}"),
+        Ok(_) if args.no_demo => {}
+        Ok(admin) => {
+            for error in demo::prepare(&admin).await {
+                eprintln!("warning: {error:#}");
+            }
+        }
+    }
+}
+
+/// Creates the sample users, which the nodes do when the users are first listed. Returns a client
+/// with the admin token.
+async fn create_sample_users(dev: &DevCluster) -> Result<client::Client, client::CallError> {
     let client = client::Client::connect(dev.api_addresses(), client::Options::default())?;
     let client = client.with_token(auth::DEV_TOKEN)?;
     client.call(auth::v1::ListUsersRequest::default()).await?;
-    Ok(())
+    Ok(client)
 }
 
 /// Runs the demo, if enabled, until a signal arrives or a node fails.
 async fn run_until_signal(
     args: &DevArgs,
     dev: &DevCluster,
-    executor: &Executor,
+    env: &Env,
     signals: &mut ShutdownSignals,
 ) -> Result<Exit, CliError> {
-    let demo = match args.no_demo {
-        true => None,
-        false => Some(
-            executor
-                .spawn("demo", demo::play(dev.api_addresses(), executor.clone()))
-                .abort_on_drop(),
-        ),
-    };
+    let demo = (!args.no_demo).then(|| {
+        let play = demo::play(dev.api_addresses(), env.random.fork());
+        env.edge.spawn("demo", play).abort_on_drop()
+    });
     let result = tokio::select! {
         biased;
         () = signals.next() => Ok(Exit::Ok),
@@ -170,22 +181,26 @@ fn banner(args: &DevArgs, endpoints: &DevAddresses, terminal: Terminal) -> Strin
         "antiphon dev - 3 sites ({}) in one process, {state}{latency_note}",
         sites.join(", ")
     );
-    let demo = match args.no_demo {
-        true => "",
-        false => "  demo  sample dialogues are playing; use --no-demo to turn them off\n",
+    let (invitation, demo) = match args.no_demo {
+        true => ("Sign in there as admin with the password dev.", ""),
+        false => (
+            "Chat as a customer, answer as an agent, then take Frankfurt down and keep chatting.",
+            "  demo  simulated customers and agents are chatting; use --no-demo to turn them off\n",
+        ),
     };
     let users = format!(
         "  users  {} (password {dev}); admin token: {dev}\n",
-        auth::SAMPLE_USERS.map(|(name, _)| name).join(", "),
+        auth::SAMPLE_USERS.map(|user| user.name).join(", "),
         dev = auth::DEV_TOKEN,
     );
     let all = addresses.join(",");
     let first = addresses.first().map_or("", String::as_str);
     format!(
-        "{}, {}\n{api}{metrics}{users}{demo}try:  antiphon status --watch --addr {first}\n      \
+        "Open {}\n{invitation}\n\n{}, {}\n{api}{metrics}{users}{demo}try:  antiphon status --watch --addr {first}\n      \
          antiphon queue list --addr {first}\n      \
          antiphon conversation list --addr {first}\n      \
          antiphon replay FILE.jsonl --addr {all}\n",
+        terminal.heading(&format!("http://{first}/")),
         terminal.heading(&title),
         terminal.warn("NOT for production"),
     )
@@ -216,18 +231,17 @@ mod tests {
         };
         let text = banner(&args(false), &endpoints, Terminal::plain());
         assert!(text.contains("  metrics  http://127.0.0.1:4/metrics\n"));
-        assert!(text.starts_with(
-            "antiphon dev - 3 sites (sha, fra, iad) in one process, in memory, NOT for production\n"
+        assert!(text.starts_with("Open http://127.0.0.1:1/\n"));
+        assert!(text.contains(
+            "\nantiphon dev - 3 sites (sha, fra, iad) in one process, in memory, NOT for production\n"
         ));
         assert!(
             text.contains("  API   127.0.0.1:1 (sha)   127.0.0.1:2 (fra)   127.0.0.1:3 (iad)\n")
         );
         assert!(text.contains("try:  antiphon status --watch --addr 127.0.0.1:1\n"));
         assert_eq!(
-            banner(&args(true), &endpoints, Terminal::plain())
-                .lines()
-                .count(),
-            1
+            banner(&args(true), &endpoints, Terminal::plain()),
+            "  API   127.0.0.1:1 (sha)   127.0.0.1:2 (fra)   127.0.0.1:3 (iad)\n"
         );
     }
 }

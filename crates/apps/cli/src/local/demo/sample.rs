@@ -1,7 +1,6 @@
-//! Sample dialogues written for `antiphon dev`, in Chinese, English and German.
+//! Sample dialogues and names written for `antiphon dev`, in Chinese, English and German.
 //!
-//! Their channel accounts, languages and topics match the sample routing configuration. The parent
-//! module plays them.
+//! Their queues and topics match the sample routing configuration.
 
 /// The speaker of a turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -10,25 +9,25 @@ pub enum DemoSpeaker {
     Agent,
 }
 
+/// One message of a dialogue.
+pub type Turn = (DemoSpeaker, &'static str);
+
 /// A scripted conversation between a customer and an agent.
 pub struct DemoDialogue {
-    pub account: &'static str,
-    pub name: &'static str,
-    pub language: &'static str,
+    /// The queue that the intake rules select for the topic. It determines the language.
+    pub queue: &'static str,
     pub topic: &'static str,
     /// The customer's first message.
     pub opening: &'static str,
-    pub turns: &'static [(DemoSpeaker, &'static str)],
+    pub turns: &'static [Turn],
 }
 
 use DemoSpeaker::{Agent, Customer};
 
-/// The dialogues that the demo cycles through.
+/// The dialogues from which simulated customers choose.
 pub const DIALOGUES: &[DemoDialogue] = &[
     DemoDialogue {
-        account: "web-cn",
-        name: "王小姐",
-        language: "zh",
+        queue: "travel-zh",
         topic: "酒店",
         opening: "你好，我想改一下酒店的入住日期。",
         turns: &[
@@ -39,9 +38,7 @@ pub const DIALOGUES: &[DemoDialogue] = &[
         ],
     },
     DemoDialogue {
-        account: "web-us",
-        name: "Dana",
-        language: "en",
+        queue: "travel-en",
         topic: "flights",
         opening: "My flight tomorrow was moved by six hours. Can I get on an earlier one?",
         turns: &[
@@ -59,9 +56,7 @@ pub const DIALOGUES: &[DemoDialogue] = &[
         ],
     },
     DemoDialogue {
-        account: "web-de",
-        name: "Herr Brandt",
-        language: "de",
+        queue: "account-de",
         topic: "refunds",
         opening: "Guten Tag, wann kommt die Erstattung für meine stornierte Reise?",
         turns: &[
@@ -75,9 +70,7 @@ pub const DIALOGUES: &[DemoDialogue] = &[
         ],
     },
     DemoDialogue {
-        account: "web-cn",
-        name: "李先生",
-        language: "zh",
+        queue: "city-zh",
         topic: "景点",
         opening: "请问周末去故宫还需要预约吗？",
         turns: &[
@@ -88,9 +81,7 @@ pub const DIALOGUES: &[DemoDialogue] = &[
         ],
     },
     DemoDialogue {
-        account: "web-us",
-        name: "Sam",
-        language: "en",
+        queue: "leisure-en",
         topic: "movies",
         opening: "I booked two seats for the wrong evening.",
         turns: &[
@@ -104,9 +95,7 @@ pub const DIALOGUES: &[DemoDialogue] = &[
         ],
     },
     DemoDialogue {
-        account: "web-de",
-        name: "Frau Yıldız",
-        language: "de",
+        queue: "account-de",
         topic: "orders",
         opening: "Hallo, ich kann mich nicht mehr anmelden.",
         turns: &[
@@ -119,30 +108,163 @@ pub const DIALOGUES: &[DemoDialogue] = &[
             (Customer, "Es geht wieder, danke!"),
         ],
     },
+    DemoDialogue {
+        queue: "travel-en",
+        topic: "hotels",
+        opening: "We land at midnight. Will the hotel in Lisbon hold our room?",
+        turns: &[
+            (Agent, "Let me check. What is your booking reference?"),
+            (Customer, "MT-48213, two nights."),
+            (Agent, "I have told the hotel. Reception is open all night."),
+            (Customer, "That is a relief, thank you."),
+        ],
+    },
+    DemoDialogue {
+        queue: "travel-en",
+        topic: "flights",
+        opening: "My suitcase did not arrive in Chicago.",
+        turns: &[
+            (
+                Agent,
+                "I am sorry. Do you have the number on your baggage tag?",
+            ),
+            (Customer, "Yes, it is 0220 581 934."),
+            (
+                Agent,
+                "It is on the next flight. We will deliver it to your hotel by 9 tonight.",
+            ),
+            (Customer, "Great, I will let the front desk know."),
+        ],
+    },
+    DemoDialogue {
+        queue: "travel-en",
+        topic: "rentalcars",
+        opening: "Can I return my rental car in San Diego instead of Los Angeles?",
+        turns: &[
+            (Agent, "Yes, for a one-way fee of $45. Shall I change it?"),
+            (Customer, "Yes, go ahead."),
+            (Agent, "Done. The return desk is at Terminal 2."),
+        ],
+    },
+    DemoDialogue {
+        queue: "leisure-en",
+        topic: "restaurants",
+        opening: "Could you find us a table for six near the hotel tonight?",
+        turns: &[
+            (
+                Agent,
+                "Of course. What time, and is there any food to avoid?",
+            ),
+            (Customer, "Around 7:30. Two of us are vegetarian."),
+            (
+                Agent,
+                "You have a table at Olive Court, a five-minute walk away.",
+            ),
+            (Customer, "Perfect, thanks!"),
+        ],
+    },
+    DemoDialogue {
+        queue: "account-en",
+        topic: "refunds",
+        opening: "I was charged twice for the same booking.",
+        turns: &[
+            (
+                Agent,
+                "I am sorry about that. What is the booking reference?",
+            ),
+            (Customer, "MT-77105."),
+            (
+                Agent,
+                "I have refunded the second charge. It will take up to five business days.",
+            ),
+            (Customer, "Thanks for the quick help."),
+        ],
+    },
+    DemoDialogue {
+        queue: "account-en",
+        topic: "loyalty",
+        opening: "The miles from my last trip are missing from my account.",
+        turns: &[
+            (Agent, "Let me look. When did you fly?"),
+            (Customer, "On the 12th, Seattle to Denver."),
+            (Agent, "I have added 1,024 miles. You should see them now."),
+            (Customer, "Yes, there they are."),
+        ],
+    },
+    DemoDialogue {
+        queue: "account-de",
+        topic: "invoices",
+        opening: "Ich brauche eine Rechnung mit der Anschrift meiner Firma.",
+        turns: &[
+            (Agent, "Gern. Wie lautet die Anschrift?"),
+            (Customer, "Nordlicht GmbH, Hafenstraße 12, Kiel."),
+            (Agent, "Die neue Rechnung ist per E-Mail unterwegs."),
+            (Customer, "Ist angekommen, danke."),
+        ],
+    },
+    DemoDialogue {
+        queue: "travel-zh",
+        topic: "酒店",
+        opening: "请问我订的房间含早餐吗？",
+        turns: &[
+            (Agent, "您好！请提供一下订单号。"),
+            (Customer, "订单号 90417。"),
+            (Agent, "您的订单含两份早餐，供应时间是 6:30 到 10:00。"),
+            (Customer, "好的，谢谢。"),
+        ],
+    },
+    DemoDialogue {
+        queue: "city-zh",
+        topic: "地铁",
+        opening: "从浦东机场到人民广场怎么走最方便？",
+        turns: &[
+            (Agent, "可以坐地铁 2 号线，大约一个小时。您几点落地？"),
+            (Customer, "晚上十一点左右。"),
+            (Agent, "那时地铁已经停运，需要我帮您预约接机吗？"),
+            (Customer, "好的，麻烦预约一辆。"),
+            (Agent, "已经约好，司机会在到达大厅等您。"),
+        ],
+    },
 ];
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// What a simulated agent says to a visitor whom a person has transferred to them.
+pub const TRANSFERRED_VISITOR: &[Turn] = &[
+    (
+        Agent,
+        "Hello! Your chat was transferred to me. I am one of the demo's simulated agents.",
+    ),
+    (
+        Agent,
+        "I will close this chat now. Start a new one to reach Mia or Noah again.",
+    ),
+];
 
-    #[test]
-    fn samples_match_sample_routing_config() {
-        let routing_toml = include_str!("../../../../../../deploy/routing.toml");
-        let routing_toml: toml::Table = routing_toml.parse().unwrap();
-        for dialogue in DIALOGUES {
-            assert!(
-                routing_toml["channel_account"]
-                    .get(dialogue.account)
-                    .is_some(),
-                "{}",
-                dialogue.account
-            );
-            assert!(
-                routing_toml["language"].get(dialogue.language).is_some(),
-                "{}",
-                dialogue.language
-            );
-            assert!(!dialogue.opening.is_empty() && !dialogue.turns.is_empty());
-        }
+/// Returns common given names and family names for a language.
+pub fn names(language: &str) -> (&'static [&'static str], &'static [&'static str]) {
+    match language {
+        "zh" => (
+            &[
+                "子涵", "浩然", "欣怡", "建国", "雨桐", "志强", "晓梅", "俊杰", "思远", "丽华",
+            ],
+            &["王", "李", "张", "刘", "陈", "何", "高", "罗", "郑", "梁"],
+        ),
+        "de" => (
+            &[
+                "Katrin", "Lukas", "Sabine", "Murat", "Johanna", "Stefan", "Leonie", "Jan",
+                "Petra", "Niklas",
+            ],
+            &[
+                "Brandt", "Neumann", "Krüger", "Demir", "Richter", "Wagner", "Nowak", "Seidel",
+            ],
+        ),
+        _ => (
+            &[
+                "Dana", "Marcus", "Emily", "Carlos", "Aisha", "Tom", "Rachel", "Wei", "Jordan",
+                "Nina",
+            ],
+            &[
+                "Walker", "Nguyen", "Patel", "Garcia", "Morgan", "Okafor", "Sullivan", "Cohen",
+            ],
+        ),
     }
 }

@@ -1,0 +1,120 @@
+//! A simulated customer, who opens a conversation, waits for an agent and rates the result.
+//!
+//! The customer's ID names the dialogue. The agent who accepts the conversation plays the remaining
+//! turns of both sides, so customers and agents share no state.
+
+use std::time::Duration;
+
+use client::api::{self, ConversationState};
+use client::{CallError, Client, Conversation, ConversationEvent};
+use platform::Random;
+use tokio::time::timeout;
+
+use super::choose;
+use super::model::{self, Flow};
+use super::sample::{self, DIALOGUES, DemoDialogue};
+
+/// The prefix of the IDs of simulated customers.
+const ID_PREFIX: &str = "demo-";
+/// How long a customer waits for an agent on average. Individual customers differ by up to 75%.
+const PATIENCE: Duration = Duration::from_secs(70);
+/// How long a customer stays after being answered. Only a conversation that a person has taken over
+/// or put on hold lasts this long.
+const STAY_MAX: Duration = Duration::from_secs(300);
+
+/// Returns the dialogue of a simulated customer, or `None` for any other customer.
+pub fn dialogue_of(customer: &str) -> Option<&'static DemoDialogue> {
+    let (index, _) = customer.strip_prefix(ID_PREFIX)?.split_once('-')?;
+    DIALOGUES.get(index.parse::<usize>().ok()?)
+}
+
+/// Plays one customer of `flow`, from the first message until the conversation ends.
+pub async fn visit(client: &Client, flow: &Flow, random: &Random) -> Result<(), CallError> {
+    let Some(request) = open_request(flow, random) else {
+        return Ok(());
+    };
+    let customers = client.customer();
+    let conversation_id = customers.open(request).await?.conversation_id;
+    let mut stream = customers.stream_conversation(&conversation_id, 0);
+    if stays_to_the_end(&mut stream, random.jitter(PATIENCE, 0.75)).await {
+        let rate = api::RateRequest {
+            conversation_id,
+            score: model::score(random.below(100)),
+            ..Default::default()
+        };
+        customers.rate(rate).await?;
+    } else {
+        let close = api::CloseRequest {
+            conversation_id,
+            ..Default::default()
+        };
+        customers.close(close).await?;
+    }
+    Ok(())
+}
+
+fn open_request(flow: &Flow, random: &Random) -> Option<api::OpenRequest> {
+    let fitting: Vec<usize> = (0..DIALOGUES.len())
+        .filter(|index| DIALOGUES[*index].queue == flow.queue)
+        .collect();
+    let index = choose(&fitting, random)?;
+    let (given_names, family_names) = sample::names(flow.language);
+    let (given, family) = (choose(given_names, random)?, choose(family_names, random)?);
+    Some(api::OpenRequest {
+        account: flow.account.to_owned(),
+        customer: format!("{ID_PREFIX}{index}-{:010x}", random.below(1 << 40)),
+        display_name: match flow.language {
+            "zh" => format!("{family}{given}"),
+            _ => format!("{given} {family}"),
+        },
+        language: flow.language.to_owned(),
+        topics: vec![DIALOGUES[index].topic.to_owned()],
+        text: DIALOGUES[index].opening.to_owned(),
+        ..Default::default()
+    })
+}
+
+/// Follows a conversation. Returns false if the customer gives up before it ends.
+async fn stays_to_the_end(stream: &mut Conversation, patience: Duration) -> bool {
+    use ConversationState::{Abandoned, Active, Closed, OnHold, WrapUp};
+    const ANSWERED: &[ConversationState] = &[Active, OnHold, WrapUp, Closed, Abandoned];
+    const ENDED: &[ConversationState] = &[WrapUp, Closed, Abandoned];
+    match timeout(patience, wait_for(stream, ANSWERED)).await {
+        Ok(Some(Active | OnHold)) => timeout(STAY_MAX, wait_for(stream, ENDED)).await.is_ok(),
+        Ok(_) => true,
+        Err(_) => false,
+    }
+}
+
+/// Waits until the conversation is in one of `states`. Returns `None` if the stream ends first.
+async fn wait_for(
+    stream: &mut Conversation,
+    states: &[ConversationState],
+) -> Option<ConversationState> {
+    loop {
+        if let ConversationEvent::Summary(summary) = stream.next().await?
+            && states.contains(&summary.state())
+        {
+            return Some(summary.state());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn customer_id_names_a_dialogue_of_the_flow() {
+        let random = Random::from_seed(1);
+        for flow in &model::FLOWS {
+            let request = open_request(flow, &random).unwrap();
+            let dialogue = dialogue_of(&request.customer).unwrap();
+            assert_eq!(dialogue.queue, flow.queue);
+            assert_eq!(dialogue.opening, request.text);
+        }
+        for other in ["ann", "demo-", "demo-x-1", "demo-9999-1"] {
+            assert!(dialogue_of(other).is_none(), "{other}");
+        }
+    }
+}

@@ -1,0 +1,227 @@
+//! The demo's sample data: the widget, canned replies, suggested tags and team chat messages.
+//!
+//! The data is written only while the demo's widget has no stored settings, so a restart with
+//! `--data` neither repeats it nor undoes changes to it.
+
+use anyhow::Context as _;
+use client::Client;
+use futures::future::join3;
+
+use super::{VISITOR_ACCOUNT, routing};
+
+const COMPANY: &str = "Meridian Travel";
+
+/// The widget's language, greeting and text outside opening hours.
+const WIDGET_TEXTS: [(&str, &str, &str); 4] = [
+    (
+        "en",
+        "Hello! How can we help with your trip?",
+        "We are closed right now. Please write to us when we are back.",
+    ),
+    (
+        "de",
+        "Guten Tag! Wie können wir Ihnen bei Ihrer Reise helfen?",
+        "Wir haben gerade geschlossen. Bitte schreiben Sie uns, wenn wir wieder da sind.",
+    ),
+    (
+        "zh-Hans",
+        "您好！您的行程需要什么帮助？",
+        "现在是非服务时间，请在服务时间内联系我们。",
+    ),
+    (
+        "zh-Hant",
+        "您好！您的行程需要什麼協助？",
+        "目前為非服務時間，請於服務時間內與我們聯絡。",
+    ),
+];
+
+/// The shortcut and text of each shared canned reply.
+const CANNED_REPLIES: [(&str, &str); 8] = [
+    (
+        "hello",
+        "Hello {{customer.name}}, this is {{agent.name}} at Meridian Travel. How can I help?",
+    ),
+    (
+        "hallo",
+        "Guten Tag {{customer.name}}, hier ist {{agent.name}} von Meridian Travel. Wie kann ich helfen?",
+    ),
+    (
+        "nihao",
+        "{{customer.name}}，您好！我是 Meridian Travel 的 {{agent.name}}，请问有什么可以帮您？",
+    ),
+    (
+        "booking",
+        "Could you send me your booking reference? It is at the top of your confirmation email.",
+    ),
+    (
+        "moment",
+        "Thank you, {{customer.name}}. Please give me a moment to look into this.",
+    ),
+    (
+        "rebook",
+        "I can move you to another flight at no charge. Which day and time would suit you?",
+    ),
+    (
+        "refund",
+        "Your refund will arrive within five business days. Your reference is {{conversation.id}}.",
+    ),
+    (
+        "bye",
+        "Thank you for traveling with us, {{customer.name}}. Have a good trip!",
+    ),
+];
+
+const SUGGESTED_TAGS: [&str; 8] = [
+    "baggage",
+    "booking",
+    "complaint",
+    "delay",
+    "hotel",
+    "rebooking",
+    "refund",
+    "vip",
+];
+
+/// The author, room and text of each team chat message, oldest first.
+const TEAM_MESSAGES: [(&str, &str, &str); 5] = [
+    (
+        "supervisor",
+        "all",
+        "Storms over the East Coast are delaying flights today. Rebooking is free until midnight.",
+    ),
+    (
+        "supervisor",
+        "all",
+        "Type / in a conversation to use the new canned replies, such as /rebook and /refund.",
+    ),
+    (
+        "noah",
+        "team:concierge",
+        "Does the free rebooking also cover connecting flights from Frankfurt?",
+    ),
+    (
+        "supervisor",
+        "team:concierge",
+        "Yes, if both flights are on the same booking. Please tag those chats with \"delay\".",
+    ),
+    ("noah", "team:concierge", "Will do, thanks!"),
+];
+
+/// Makes a cluster ready for the demo page, and returns what failed. `admin` must have the admin
+/// token, and the sample users must exist.
+pub async fn prepare(admin: &Client) -> Vec<anyhow::Error> {
+    if let Err(error) = routing::ensure_applied(admin).await {
+        return vec![error.context("cannot set up the demo page's chat")];
+    }
+    match enable_widget(admin).await {
+        Ok(true) => {}
+        Ok(false) => return Vec::new(),
+        Err(error) => return vec![error.context("cannot enable the demo page's widget")],
+    }
+    let (replies, tags, messages) = join3(
+        store_canned_replies(admin),
+        suggest_tags(admin),
+        post_team_messages(admin),
+    )
+    .await;
+    let results = [
+        replies.context("cannot store the sample canned replies"),
+        tags.context("cannot store the sample tags"),
+        messages.context("cannot post the sample team messages"),
+    ];
+    results.into_iter().filter_map(Result::err).collect()
+}
+
+/// Stores the widget's settings. Returns false if it already has some.
+async fn enable_widget(admin: &Client) -> anyhow::Result<bool> {
+    use widget::v1;
+    let account = VISITOR_ACCOUNT.to_owned();
+    let get = v1::GetWidgetSettingsRequest {
+        account: account.clone(),
+    };
+    if admin.call(get).await?.revision != 0 {
+        return Ok(false);
+    }
+    let mut appearance = v1::WidgetAppearance {
+        ask_name: true,
+        ..Default::default()
+    };
+    for (language, greeting, closed) in WIDGET_TEXTS {
+        let texts = v1::WidgetTexts {
+            title: COMPANY.to_owned(),
+            greeting: greeting.to_owned(),
+            closed: closed.to_owned(),
+        };
+        appearance.texts.insert(language.to_owned(), texts);
+    }
+    let set = v1::SetWidgetSettingsRequest {
+        account,
+        settings: Some(v1::WidgetSettings {
+            enabled: true,
+            appearance: Some(appearance),
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    admin.call(set).await?;
+    Ok(true)
+}
+
+async fn store_canned_replies(admin: &Client) -> anyhow::Result<()> {
+    let author = sign_in(admin, "admin").await?;
+    for (shortcut, text) in CANNED_REPLIES {
+        let set = desk::v1::SetCannedReplyRequest {
+            reply: Some(desk::v1::CannedReply {
+                shortcut: shortcut.to_owned(),
+                text: text.to_owned(),
+                shared: true,
+            }),
+            ..Default::default()
+        };
+        author.call(set).await?;
+    }
+    Ok(())
+}
+
+async fn suggest_tags(admin: &Client) -> anyhow::Result<()> {
+    let get = desk::v1::GetDeskSettingsRequest::default();
+    let stored = admin.call(get).await?;
+    if stored.revision != 0 {
+        return Ok(());
+    }
+    let set = desk::v1::SetDeskSettingsRequest {
+        settings: Some(desk::v1::DeskSettings {
+            suggested_tags: SUGGESTED_TAGS.map(str::to_owned).to_vec(),
+            ..stored.settings.unwrap_or_default()
+        }),
+        ..Default::default()
+    };
+    admin.call(set).await?;
+    Ok(())
+}
+
+async fn post_team_messages(admin: &Client) -> anyhow::Result<()> {
+    let supervisor = sign_in(admin, "supervisor").await?;
+    let noah = sign_in(admin, "noah").await?;
+    for (user, room, text) in TEAM_MESSAGES {
+        let author = if user == "noah" { &noah } else { &supervisor };
+        let post = team_chat::v1::PostTeamMessageRequest {
+            room: room.to_owned(),
+            text: text.to_owned(),
+            ..Default::default()
+        };
+        author.call(post).await?;
+    }
+    Ok(())
+}
+
+/// Returns a client that acts as a sample user.
+async fn sign_in(client: &Client, name: &str) -> anyhow::Result<Client> {
+    let request = auth::v1::SignInRequest {
+        name: name.to_owned(),
+        password: auth::DEV_TOKEN.to_owned(),
+        ..Default::default()
+    };
+    let token = client.call(request).await?.token;
+    Ok(client.with_token(&token)?)
+}
