@@ -7,6 +7,7 @@
 mod agent;
 mod cluster;
 mod credentials;
+mod desk;
 mod keys;
 mod login;
 mod replay;
@@ -30,6 +31,7 @@ pub use credentials::{
     AdminTokenArgs, ApiKeyArgs, ApiKeyCommand, NameArgs, PasswordArgs, RightsArgs, RoleArg,
     SecretArgs, SecretCommand, TotpCommand, UserAddArgs, UserArgs, UserCommand,
 };
+pub use desk::{CannedReplyArgs, CannedReplyCommand, TagArgs, TeamChatArgs, TeamChatCommand};
 pub use keys::{JoinTokenArgs, KeyArgs, KeyCommand, TokenArgs, TokenCommand};
 pub use login::{ContextArgs, ContextCommand, LoginArgs, LogoutArgs, WhoamiArgs};
 pub use replay::{ReplayArgs, ReplaySpeed};
@@ -130,6 +132,10 @@ pub enum Command {
     Shift(ShiftArgs),
     /// Inspect, search, transfer and close conversations.
     Conversation(ConversationArgs),
+    /// Manage the prepared texts that agents insert into replies.
+    CannedReply(CannedReplyArgs),
+    /// Read and post messages between staff.
+    TeamChat(TeamChatArgs),
     /// List, drain, resume and replace sites.
     Site(SitesArgs),
     /// List, drain, resume, remove and replace nodes.
@@ -476,6 +482,8 @@ pub enum ConversationCommand {
     },
     /// Search the archive of ended conversations, newest first.
     Search(SearchArgs),
+    /// Add or remove tags, and print the tags of a conversation.
+    Tag(TagArgs),
     /// Show the state, routing decisions and transcript of an open or archived conversation.
     Show {
         /// Conversation ID or unique prefix.
@@ -597,7 +605,7 @@ mod tests {
             .collect();
         let expected = "dev init serve join token key recover login logout whoami context user \
          api-key secret status verify preflight routing intents queue agent shift \
-         conversation site node spool layout drill cell replay webhook event config \
+         conversation canned-reply team-chat site node spool layout drill cell replay webhook event config \
          log whatif report audit support-bundle completion man version";
         assert_eq!(names.join(" "), expected);
     }

@@ -6,6 +6,7 @@
 
 mod actions;
 pub mod explain;
+mod tag;
 
 use std::time::Duration;
 
@@ -53,6 +54,7 @@ pub async fn run(args: ConversationArgs, terminal: Terminal) -> Result<Exit, Cli
             list(&conn, request).await
         }
         ConversationCommand::Search(args) => crate::archive::search(args).await,
+        ConversationCommand::Tag(args) => tag::run(args).await,
         ConversationCommand::Show { id, conn } => {
             let conn = CliConnection::from_args(&conn)?;
             let id = prefix::conversation(&conn, id, ResolveMode::Read).await?;

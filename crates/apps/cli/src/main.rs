@@ -12,6 +12,7 @@ mod api_key;
 mod archive;
 mod args;
 mod audit;
+mod canned_reply;
 mod cell;
 mod connection;
 mod contexts;
@@ -46,6 +47,7 @@ mod status;
 mod stdio;
 mod support_bundle;
 mod table;
+mod team_chat;
 mod terminal;
 mod user;
 mod verify;
@@ -183,6 +185,8 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
         Command::Drill(args) => drill::run(args, terminal).await,
         Command::Cell(args) => cell::run(args, terminal).await,
         Command::Replay(args) => replay::run(args, terminal).await,
+        Command::CannedReply(args) => canned_reply::run(args).await,
+        Command::TeamChat(args) => team_chat::run(args).await,
         Command::Webhook(args) => webhook::run(args, terminal).await,
         Command::Event(args) => event::run(args).await,
         Command::Log(args) => log::run(args).await,

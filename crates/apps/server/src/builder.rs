@@ -428,6 +428,7 @@ fn service_context(
         vault: Vault::new(env.clone(), store.clone(), keyring.clone()),
         store,
         keyring,
+        cluster: Arc::new(crate::services::LocalCluster(control.state.clone())),
         cluster_id: storage.identity.cluster_id.clone(),
         node_name: storage.identity.node_name.clone(),
         data_dir: storage.dir.clone(),

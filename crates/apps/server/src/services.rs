@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use api::Edge;
 use cluster_keys::KeyHost;
+use control_state::ControlStateWatch;
 use ports::{AuditLog, Authenticator, CallResult};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::internal;
 use requests::methods::MethodTable;
-use service_kit::{ApiClient, Dispatcher, Registry, Runner, ServiceContext};
+use service_kit::{ApiClient, ClusterView, Dispatcher, Registry, Runner, ServiceContext};
+use types::routing_config::RoutingConfig;
 
 /// What the services provide to the rest of the node.
 pub(crate) struct Services {
@@ -40,8 +42,9 @@ pub(crate) async fn start(
     webhooks::register(context, &mut registry).await?;
     web_console::register(context, &mut registry);
     widget::register(context, &mut registry);
-    desk::register(context, &mut registry);
-    team_chat::register(context, &mut registry);
+    let staff = auth::staff_directory(context);
+    desk::register(context, &mut registry, staff.clone());
+    team_chat::register(context, &mut registry, staff);
     Ok(Services {
         methods: registry.methods,
         api: context.api.clone(),
@@ -78,5 +81,22 @@ impl Dispatcher for EdgeDispatcher {
             Some(method) => self.edge.call_for_service(method, call).await,
             None => Err(internal(format!("{} is not a unary RPC", call.method))),
         }
+    }
+}
+
+/// Shows the services this node's replica of the control state.
+pub(crate) struct LocalCluster(pub(crate) ControlStateWatch);
+
+impl ClusterView for LocalCluster {
+    fn routing_config(&self) -> Option<Arc<RoutingConfig>> {
+        let state = self.0.latest();
+        state
+            .routing_configs
+            .last()
+            .map(|active| active.config.clone())
+    }
+
+    fn first_cell(&self) -> Option<u32> {
+        self.0.latest().cells.keys().next().map(|cell| cell.0)
     }
 }

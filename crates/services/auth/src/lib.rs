@@ -12,6 +12,7 @@ mod api_keys;
 #[cfg(test)]
 mod api_keys_test;
 mod authenticator;
+mod directory;
 #[cfg(test)]
 mod fixture_test;
 mod jwt;
@@ -43,6 +44,7 @@ use service_kit::{CONTROL_GROUP, Entity, Order, Page, Registry, Scan, ServiceCon
 use tokio::sync::watch;
 
 pub use api_keys::SCOPES;
+pub use directory::staff_directory;
 pub use samples::{SAMPLE_USERS, SampleUser};
 pub use tokens::{recovery_token, setup_token};
 

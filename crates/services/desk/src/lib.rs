@@ -1,6 +1,30 @@
-//! Tools for agents.
+//! Tools for agents that do not affect routing.
+//!
+//! | Module | Contents | Stored in |
+//! | --- | --- | --- |
+//! | `settings` | Dispositions, not-ready reasons and suggested tags. | the control group |
+//! | `replies` | Shared and personal canned replies. | the control group |
+//! | `annotations` | A conversation's tags and disposition. | its cell |
+//! | `inbox` | Mentions and consultations. | the conversation's cell |
+//! | `directory` | Colleagues, queues and sites. | a short-lived cache |
+//!
+//! Invariant: the engine decides who may read a conversation. `access` asks it as the caller.
 
-use service_kit::{Registry, ServiceContext};
+mod access;
+mod annotations;
+mod directory;
+mod inbox;
+mod replies;
+#[cfg(test)]
+mod service_test;
+mod settings;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto_api::v1::Refusal;
+use requests::methods::Handlers;
+use service_kit::{Registry, ServiceContext, Snapshot, StaffDirectory};
 
 /// The service's public API.
 #[allow(missing_docs, clippy::all, reason = "generated code")]
@@ -8,7 +32,55 @@ pub mod v1 {
     include!(concat!(env!("OUT_DIR"), "/antiphon.desk.v1.rs"));
 }
 
+#[allow(clippy::all, reason = "generated code")]
+mod stored {
+    include!(concat!(env!("OUT_DIR"), "/antiphon.desk.store.v1.rs"));
+}
+
+const DAY_MS: u64 = 86_400_000;
+/// How long a read waits for a group's leader before it answers without that leader.
+const LEADER_WAIT: Duration = Duration::from_secs(2);
+
+/// The service's state on one node.
+struct Desk {
+    context: ServiceContext,
+    staff: Arc<dyn StaffDirectory>,
+    directory: directory::Cache,
+}
+
 /// Adds the service to a node.
-pub fn register(_context: &ServiceContext, registry: &mut Registry) {
+pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dyn StaffDirectory>) {
+    let handlers = Handlers::new(&[
+        annotations::declare,
+        directory::declare,
+        inbox::declare,
+        replies::declare,
+        settings::declare,
+    ]);
+    let desk = Desk {
+        context: context.clone(),
+        staff,
+        directory: directory::Cache::default(),
+    };
     registry.methods.add_schema(&v1::SCHEMA);
+    registry.methods.add_local(handlers, desk);
+}
+
+impl Desk {
+    fn now_ms(&self) -> u64 {
+        self.context.env.clock.now_ms()
+    }
+
+    /// Returns the result of a read from the control leader, or of the same read from the local
+    /// replica if the leader does not respond in time.
+    async fn read_control<T>(
+        &self,
+        from_leader: impl Future<Output = Result<T, Refusal>>,
+        from_replica: impl FnOnce(Snapshot) -> Result<T, Refusal>,
+    ) -> Result<T, Refusal> {
+        match tokio::time::timeout(LEADER_WAIT, from_leader).await {
+            Ok(Ok(found)) => Ok(found),
+            _ => from_replica(self.context.store.local_control()),
+        }
+    }
 }

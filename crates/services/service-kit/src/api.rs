@@ -55,6 +55,19 @@ impl ApiClient {
     /// # Errors
     /// Returns the RPC's refusal.
     pub async fn call_as_system<R: Rpc>(&self, request: &R) -> Result<R::Response, Refusal> {
+        self.call_as_system_with_deadline(request, 0).await
+    }
+
+    /// Like [`Self::call_as_system`], with a deadline in milliseconds from now. 0 selects the
+    /// default. An RPC that asks all cells reports those that miss the deadline.
+    ///
+    /// # Errors
+    /// Returns the RPC's refusal.
+    pub async fn call_as_system_with_deadline<R: Rpc>(
+        &self,
+        request: &R,
+        deadline_ms: u64,
+    ) -> Result<R::Response, Refusal> {
         let principal = Principal {
             role: Role::Admin.into(),
             name: "system".to_owned(),
@@ -62,6 +75,7 @@ impl ApiClient {
         };
         let call = ForwardCall {
             principal: Some(Box::new(principal)),
+            deadline_ms,
             ..ForwardCall::new(request)
         };
         decode_response(self.dispatch(call).await)

@@ -9,6 +9,7 @@
 //! `docs/contributing/add-a-service.md` has a complete example.
 
 mod api;
+mod directory;
 mod entity;
 mod runner;
 #[cfg(test)]
@@ -33,6 +34,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 pub use api::{ApiClient, Dispatcher};
+pub use directory::{ClusterView, StaffDirectory, StaffUser, agent_profile};
 pub use entity::{Entity, Page, Snapshot, Stored};
 pub use records::{Event, FeedEvent, Order, Scan};
 pub use requests::CONTROL_GROUP;
@@ -52,6 +54,8 @@ pub struct ServiceContext {
     pub api: ApiClient,
     /// Encrypted values in the control group.
     pub vault: Vault,
+    /// The routing configuration and the cells, from the local replica of the control group.
+    pub cluster: Arc<dyn ClusterView>,
     /// The cluster key.
     pub keyring: Keyring,
     /// The cluster's unique ID.

@@ -15,8 +15,11 @@ use records::{Event, Query, QueryResult, Records, Time, Txn, TxnResult};
 use requests::errors::quorum_lost;
 use requests::methods::Handlers;
 use tokio::sync::watch;
+use types::routing_config::RoutingConfig;
 
-use crate::{ApiClient, Dispatcher, ServiceContext, Store, Vault};
+use crate::{
+    ApiClient, ClusterView, Dispatcher, ServiceContext, StaffDirectory, StaffUser, Store, Vault,
+};
 
 /// The record store of one group, without replication.
 pub struct MemoryGroup {
@@ -107,6 +110,52 @@ impl RecordStore for MemoryStore {
     }
 }
 
+/// A cluster with this routing configuration, whose first cell is 1.
+pub struct FixedCluster(pub Option<Arc<RoutingConfig>>);
+
+impl ClusterView for FixedCluster {
+    fn routing_config(&self) -> Option<Arc<RoutingConfig>> {
+        self.0.clone()
+    }
+
+    fn first_cell(&self) -> Option<u32> {
+        Some(1)
+    }
+}
+
+/// A directory of users with these names and roles. An agent works under their user name.
+pub struct FixedStaff(pub &'static [(&'static str, Role)]);
+
+impl FixedStaff {
+    /// Returns the principal of the user with this name. Its role is unspecified if there is none.
+    pub fn principal(&self, name: &str) -> Principal {
+        let user = self.0.iter().find(|user| user.0 == name);
+        let role = user.map_or(Role::Unspecified, |user| user.1);
+        Principal {
+            role: role.into(),
+            name: name.to_owned(),
+            agent: if role == Role::Agent { name } else { "" }.to_owned(),
+            ..Principal::default()
+        }
+    }
+}
+
+impl StaffDirectory for FixedStaff {
+    fn list(&self) -> Result<Vec<StaffUser>, Refusal> {
+        let user = |&(name, role): &(&str, Role)| StaffUser {
+            name: name.to_owned(),
+            display_name: name.to_uppercase(),
+            role,
+            agent: self.principal(name).agent,
+        };
+        Ok(self.0.iter().map(user).collect())
+    }
+
+    fn get(&self, name: &str) -> Result<Option<StaffUser>, Refusal> {
+        Ok(self.list()?.into_iter().find(|user| user.name == name))
+    }
+}
+
 /// Creates a context on `env`, normally `platform::memory::env`, and returns its stores too.
 pub fn context(env: Env, config: Config) -> (ServiceContext, Arc<MemoryStore>) {
     let group = |_| {
@@ -126,6 +175,7 @@ pub fn context(env: Env, config: Config) -> (ServiceContext, Arc<MemoryStore>) {
         vault: Vault::new(env.clone(), store.clone(), keyring.clone()),
         api: ApiClient::default(),
         cluster_id: env.random.uuid(),
+        cluster: Arc::new(FixedCluster(None)),
         node_name: "fra-n1".to_owned(),
         data_dir: "/data".into(),
         stop: tokio_util::sync::CancellationToken::new(),

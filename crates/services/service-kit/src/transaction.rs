@@ -59,6 +59,18 @@ impl Transaction {
         self.require_unchanged(read).put(entity)
     }
 
+    /// Updates an entity if `read` found it, and otherwise creates it.
+    pub fn create_or_update<E: Entity>(
+        &mut self,
+        read: Option<&Stored<E>>,
+        entity: &E,
+    ) -> &mut Self {
+        match read {
+            Some(read) => self.update(read, entity),
+            None => self.create(entity),
+        }
+    }
+
     /// Deletes an entity if it exists.
     pub fn delete<E: Entity>(&mut self, id: &str) -> &mut Self {
         self.txn.deletes.push(Key::new(E::KIND, id));

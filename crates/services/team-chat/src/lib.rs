@@ -1,6 +1,21 @@
-//! Chat between staff.
+//! Chat between staff: direct messages, one room for each team, and the room `all`.
+//!
+//! All records are in the lowest-numbered cell. `rooms` decides who is in a room, `model` numbers
+//! messages and counts the unread ones, and `handlers` implements `TeamChatService`.
+//!
+//! Invariant: a message and its room's head change in one transaction, so a room's numbers have no
+//! gaps or repeats.
 
-use service_kit::{Registry, ServiceContext};
+mod handlers;
+mod model;
+mod rooms;
+#[cfg(test)]
+mod service_test;
+
+use std::sync::Arc;
+
+use requests::methods::Handlers;
+use service_kit::{Registry, ServiceContext, StaffDirectory};
 
 /// The service's public API.
 #[allow(missing_docs, clippy::all, reason = "generated code")]
@@ -8,7 +23,27 @@ pub mod v1 {
     include!(concat!(env!("OUT_DIR"), "/antiphon.teamchat.v1.rs"));
 }
 
+#[allow(clippy::all, reason = "generated code")]
+mod stored {
+    include!(concat!(env!("OUT_DIR"), "/antiphon.teamchat.store.v1.rs"));
+}
+
+/// The service's state on one node.
+struct TeamChat {
+    context: ServiceContext,
+    staff: Arc<dyn StaffDirectory>,
+}
+
 /// Adds the service to a node.
-pub fn register(_context: &ServiceContext, registry: &mut Registry) {
+pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dyn StaffDirectory>) {
+    let chat = TeamChat {
+        context: context.clone(),
+        staff,
+    };
+    let eraser = model::PreviewEraser(context.store.clone());
+    registry.timers.push(Arc::new(eraser));
     registry.methods.add_schema(&v1::SCHEMA);
+    registry
+        .methods
+        .add_local(Handlers::new(&[handlers::declare]), chat);
 }

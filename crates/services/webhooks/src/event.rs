@@ -17,8 +17,10 @@ const TYPES: &[&str] = &[
     "conversation.abandoned",
     "conversation.assigned",
     "conversation.closed",
+    "conversation.disposition_set",
     "conversation.opened",
     "conversation.rated",
+    "conversation.tagged",
     "conversation.transferred",
     MESSAGE_CREATED,
 ];

@@ -18,6 +18,7 @@ mod audit_log;
 mod control_lost;
 mod conversations;
 mod credentials;
+mod desk_tools;
 mod dev_cluster;
 mod divergence;
 mod drain;

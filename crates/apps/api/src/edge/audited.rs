@@ -32,6 +32,7 @@ const TARGET_FIELDS: &[&str] = &[
 /// The other fields that are recorded.
 const DETAIL_FIELDS: &[&str] = &[
     "disabled",
+    "disposition",
     "dry_run",
     "duration_ms",
     "event_id",
@@ -46,6 +47,8 @@ const DETAIL_FIELDS: &[&str] = &[
     "restore",
     "role",
     "scopes",
+    "shared",
+    "shortcut",
     "sites",
     "successor",
     "team",
@@ -53,10 +56,12 @@ const DETAIL_FIELDS: &[&str] = &[
     "to_queue",
     "to_version",
     "ttl_ms",
+    "user",
+    "users",
     "version",
 ];
 /// The message fields whose own fields are considered too.
-const NESTED_FIELDS: &[&str] = &["assign", "status", "target", "user"];
+const NESTED_FIELDS: &[&str] = &["assign", "reply", "status", "target", "user"];
 /// Maximum number of recorded items of a list.
 const LIST_ITEMS_MAX: usize = 32;
 

@@ -1,0 +1,192 @@
+//! A conversation's tags and disposition, which are kept for as long as the archive keeps it.
+//!
+//! Invariant: events contain no text that staff typed, so they name neither tags nor summaries.
+
+use proto_api::v1::{ConversationSummary, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::field_invalid;
+use requests::methods::Handlers;
+use requests::validate;
+use service_kit::{Entity, Event, Stored, Transaction, principal};
+
+use crate::access::locate;
+use crate::stored::Annotations;
+use crate::{DAY_MS, Desk, inbox, settings, v1};
+
+const TAGS_MAX: usize = 20;
+const TAG_BYTES_MAX: usize = 64;
+const SUMMARY_BYTES_MAX: usize = 4 * 1024;
+/// The days that are added to the archive's retention, which starts only when a conversation has
+/// ended and was evicted from memory.
+const RETENTION_MARGIN_DAYS: u64 = 7;
+
+impl Entity for Annotations {
+    const KIND: &'static str = "conversation_annotations";
+
+    fn id(&self) -> String {
+        self.conversation_id.clone()
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        self.expires_wall_ms
+    }
+}
+
+pub(crate) fn declare(handlers: &mut Handlers<Desk>) {
+    handlers
+        .add::<v1::GetAnnotationsRequest>(|desk, request, call| Box::pin(get(desk, request, call)));
+    handlers.add::<v1::TagConversationRequest>(|desk, request, call| {
+        Box::pin(tag(desk, request, call))
+    });
+    handlers.add::<v1::SetDispositionRequest>(|desk, request, call| {
+        Box::pin(set_disposition(desk, request, call))
+    });
+}
+
+/// Trims, lowercases and validates at most `limit` tags, and drops repeats.
+pub(crate) fn normalize_tags(
+    field: &'static str,
+    given: &[String],
+    limit: usize,
+) -> Result<Vec<String>, Refusal> {
+    if given.len() > limit {
+        return Err(field_invalid(
+            field,
+            format!("must have at most {limit} entries"),
+        ));
+    }
+    let mut tags = Vec::new();
+    for tag in given.iter().map(|tag| tag.trim().to_lowercase()) {
+        validate::max_bytes(field, &tag, TAG_BYTES_MAX)?;
+        validate::name(field, &tag)?;
+        if !tags.contains(&tag) {
+            tags.push(tag);
+        }
+    }
+    Ok(tags)
+}
+
+async fn get(
+    desk: &Desk,
+    request: &v1::GetAnnotationsRequest,
+    call: &ForwardCall,
+) -> Result<v1::GetAnnotationsResponse, Refusal> {
+    let (cell, id) = locate(&request.conversation_id)?;
+    desk.readable(&id, call).await?;
+    let found = desk.context.store.get::<Annotations>(cell, &id);
+    let consultations = inbox::consultations(desk, cell, &id);
+    let (found, consultations) = futures::future::try_join(found, consultations).await?;
+    let annotations = found.map(|found| found.value).unwrap_or_default();
+    Ok(v1::GetAnnotationsResponse {
+        tags: annotations.tags,
+        disposition: annotations.disposition,
+        summary: annotations.summary,
+        consultations,
+    })
+}
+
+async fn tag(
+    desk: &Desk,
+    request: &v1::TagConversationRequest,
+    call: &ForwardCall,
+) -> Result<v1::TagConversationResponse, Refusal> {
+    let (cell, id) = locate(&request.conversation_id)?;
+    let add = normalize_tags("add", &request.add, TAGS_MAX)?;
+    let remove = normalize_tags("remove", &request.remove, TAGS_MAX)?;
+    if add.iter().any(|tag| remove.contains(tag)) {
+        return Err(field_invalid("remove", "contains a tag that is also added"));
+    }
+    let store = &desk.context.store;
+    let rule = || async {
+        let conversation = desk.readable(&id, call).await?;
+        let found = store.get::<Annotations>(cell, &id).await?;
+        let mut annotations = renewed(desk, &conversation, found.as_ref());
+        let mut tags = [annotations.tags.as_slice(), add.as_slice()].concat();
+        tags.retain(|tag| !remove.contains(tag));
+        tags.sort();
+        tags.dedup();
+        if tags.len() > TAGS_MAX {
+            let problem = format!("would give the conversation more than {TAGS_MAX} tags");
+            return Err(field_invalid("add", problem));
+        }
+        let mut writes = Transaction::default();
+        if tags != annotations.tags {
+            annotations.tags.clone_from(&tags);
+            writes.create_or_update(found.as_ref(), &annotations);
+            writes.event(event("conversation.tagged", conversation, call)?);
+        }
+        Ok((writes, v1::TagConversationResponse { tags }))
+    };
+    store.write(call, (cell, &request.request_id), rule).await
+}
+
+async fn set_disposition(
+    desk: &Desk,
+    request: &v1::SetDispositionRequest,
+    call: &ForwardCall,
+) -> Result<v1::SetDispositionResponse, Refusal> {
+    let (cell, id) = locate(&request.conversation_id)?;
+    validate::max_bytes("summary", &request.summary, SUMMARY_BYTES_MAX)?;
+    let choices = settings::current(desk).await?.value.dispositions;
+    let store = &desk.context.store;
+    let rule = || async {
+        let code = &request.disposition;
+        if !choices.iter().any(|choice| choice.code == *code) {
+            let problem = "is not one of the codes that GetDeskSettings returns";
+            return Err(field_invalid("disposition", problem));
+        }
+        let conversation = desk.managed(&id, call).await?;
+        let found = store.get::<Annotations>(cell, &id).await?;
+        let annotations = Annotations {
+            disposition: code.clone(),
+            summary: request.summary.clone(),
+            ..renewed(desk, &conversation, found.as_ref())
+        };
+        let mut event = event("conversation.disposition_set", conversation, call)?;
+        event.data.push(("disposition".to_owned(), code.clone()));
+        let mut writes = Transaction::default();
+        writes
+            .create_or_update(found.as_ref(), &annotations)
+            .event(event);
+        Ok((writes, v1::SetDispositionResponse {}))
+    };
+    store.write(call, (cell, &request.request_id), rule).await
+}
+
+/// Returns the stored annotations, or empty ones, with the expiry for a write at this time.
+fn renewed(
+    desk: &Desk,
+    conversation: &ConversationSummary,
+    found: Option<&Stored<Annotations>>,
+) -> Annotations {
+    let archive_days = desk.context.config.borrow().storage.archive_retention_days;
+    let start_ms = match conversation.ended_wall_ms {
+        0 => desk.now_ms(),
+        ended_ms => ended_ms,
+    };
+    Annotations {
+        conversation_id: conversation.conversation_id.clone(),
+        expires_wall_ms: start_ms + (u64::from(archive_days) + RETENTION_MARGIN_DAYS) * DAY_MS,
+        ..found.map(|found| found.value.clone()).unwrap_or_default()
+    }
+}
+
+fn event(
+    kind: &str,
+    conversation: ConversationSummary,
+    call: &ForwardCall,
+) -> Result<Event, Refusal> {
+    let mut data = vec![
+        ("queue".to_owned(), conversation.queue),
+        ("account".to_owned(), conversation.account),
+    ];
+    if conversation.synthetic {
+        data.push(("synthetic".to_owned(), "true".to_owned()));
+    }
+    Ok(Event {
+        kind: kind.to_owned(),
+        subject: conversation.conversation_id,
+        principal: principal(call)?.label(),
+        data,
+    })
+}

@@ -1,0 +1,307 @@
+//! Mentions and consultations.
+//!
+//! Invariant: both are stored in the grant that lets the colleague read the conversation. The grant
+//! therefore exists exactly as long as one of them needs it.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use futures::future::{join_all, try_join_all};
+use proto_api::v1::Refusal;
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{field_invalid, not_found};
+use requests::methods::Handlers;
+use requests::{CONVERSATION_GRANT, conversation_grant_id, validate};
+use service_kit::{CONTROL_GROUP, Entity, Order, Scan, Transaction, group_name, principal};
+
+use crate::access::locate;
+use crate::stored::{Grant, Invitation};
+use crate::v1::{self, InboxItem, InboxKind};
+use crate::{DAY_MS, Desk, LEADER_WAIT};
+
+/// How long a mention or a consultation gives access, in milliseconds.
+const ACCESS_MS: u64 = DAY_MS;
+const MENTIONED_MAX: usize = 10;
+const TEXT_BYTES_MAX: usize = 512;
+const INBOX_ITEMS_MAX: u32 = 100;
+
+impl Entity for Grant {
+    const KIND: &'static str = CONVERSATION_GRANT;
+
+    fn id(&self) -> String {
+        conversation_grant_id(&self.conversation_id, &self.user)
+    }
+
+    fn index_keys(&self) -> Vec<String> {
+        vec![format!("{}/{:020}", self.user, self.newest_ms())]
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        self.newest_ms() + ACCESS_MS
+    }
+}
+
+impl Invitation {
+    fn is_live(&self, now_ms: u64) -> bool {
+        now_ms < self.wall_ms + ACCESS_MS
+    }
+}
+
+impl Grant {
+    fn newest_ms(&self) -> u64 {
+        let invitations = self.mention.iter().chain(&self.consultation);
+        invitations
+            .map(|invitation| invitation.wall_ms)
+            .max()
+            .unwrap_or(0)
+    }
+
+    /// Returns the mention and the consultation, unless they have expired.
+    fn items(&self, now_ms: u64) -> impl Iterator<Item = InboxItem> {
+        let both = [
+            (InboxKind::Mention, &self.mention),
+            (InboxKind::Consultation, &self.consultation),
+        ];
+        both.into_iter().filter_map(move |(kind, invitation)| {
+            let invitation = invitation.clone().filter(|it| it.is_live(now_ms))?;
+            Some(InboxItem {
+                kind: kind.into(),
+                conversation_id: self.conversation_id.clone(),
+                customer_display_name: self.customer_display_name.clone(),
+                user: self.user.clone(),
+                user_display_name: self.user_display_name.clone(),
+                from_user: invitation.from_user,
+                from_display_name: invitation.from_display_name,
+                text: invitation.text,
+                wall_ms: invitation.wall_ms,
+                read: invitation.read,
+            })
+        })
+    }
+}
+
+pub(crate) fn declare(handlers: &mut Handlers<Desk>) {
+    handlers.add::<v1::MentionColleaguesRequest>(|desk, request, call| {
+        Box::pin(mention(desk, request, call))
+    });
+    handlers.add::<v1::StartConsultationRequest>(|desk, request, call| {
+        Box::pin(start_consultation(desk, request, call))
+    });
+    handlers.add::<v1::EndConsultationRequest>(|desk, request, call| {
+        Box::pin(end_consultation(desk, request, call))
+    });
+    handlers.add::<v1::ListInboxRequest>(|desk, _, call| Box::pin(list(desk, call)));
+    handlers.add::<v1::MarkMentionReadRequest>(|desk, request, call| {
+        Box::pin(mark_read(desk, request, call))
+    });
+}
+
+/// Returns a conversation's open consultations. The caller must have checked access.
+pub(crate) async fn consultations(
+    desk: &Desk,
+    cell: u32,
+    id: &str,
+) -> Result<Vec<InboxItem>, Refusal> {
+    let scan = Scan::prefix(Grant::KIND, Order::Id, &conversation_grant_id(id, ""));
+    let grants = desk.context.store.scan::<Grant>(cell, scan).await?.items;
+    let now_ms = desk.now_ms();
+    let items = grants.iter().flat_map(|grant| grant.value.items(now_ms));
+    Ok(items
+        .filter(|item| item.kind() == InboxKind::Consultation)
+        .collect())
+}
+
+async fn mention(
+    desk: &Desk,
+    request: &v1::MentionColleaguesRequest,
+    call: &ForwardCall,
+) -> Result<v1::MentionColleaguesResponse, Refusal> {
+    let (cell, id) = locate(&request.conversation_id)?;
+    if !(1..=MENTIONED_MAX).contains(&request.users.len()) {
+        return Err(field_invalid(
+            "users",
+            format!("must have 1 to {MENTIONED_MAX} entries"),
+        ));
+    }
+    let users = colleagues("users", &request.users, call)?;
+    validate::text_or_empty(&request.text)?;
+    let text = &request.text[..request.text.floor_char_boundary(TEXT_BYTES_MAX)];
+    let rule = || async {
+        let writes = invite(desk, call, (cell, &id), &users, (InboxKind::Mention, text)).await?;
+        Ok((writes, v1::MentionColleaguesResponse {}))
+    };
+    desk.context
+        .store
+        .write(call, (cell, &request.request_id), rule)
+        .await
+}
+
+async fn start_consultation(
+    desk: &Desk,
+    request: &v1::StartConsultationRequest,
+    call: &ForwardCall,
+) -> Result<v1::StartConsultationResponse, Refusal> {
+    let (cell, id) = locate(&request.conversation_id)?;
+    let users = colleagues("user", std::slice::from_ref(&request.user), call)?;
+    validate::max_bytes("text", &request.text, TEXT_BYTES_MAX)?;
+    let rule = || async {
+        let question = (InboxKind::Consultation, request.text.as_str());
+        let writes = invite(desk, call, (cell, &id), &users, question).await?;
+        Ok((writes, v1::StartConsultationResponse {}))
+    };
+    desk.context
+        .store
+        .write(call, (cell, &request.request_id), rule)
+        .await
+}
+
+/// Validates user names and drops repeats. Callers cannot name themselves, because that would extend
+/// their own access beyond a transfer.
+fn colleagues(
+    field: &'static str,
+    users: &[String],
+    call: &ForwardCall,
+) -> Result<BTreeSet<String>, Refusal> {
+    users
+        .iter()
+        .try_for_each(|user| validate::name(field, user))?;
+    if users.contains(&principal(call)?.name) {
+        return Err(field_invalid(field, "must not name the caller"));
+    }
+    Ok(users.iter().cloned().collect())
+}
+
+/// Returns the writes that put a conversation in the inboxes of `users`, if the caller manages it.
+async fn invite(
+    desk: &Desk,
+    call: &ForwardCall,
+    (cell, id): (u32, &str),
+    users: &BTreeSet<String>,
+    (kind, text): (InboxKind, &str),
+) -> Result<Transaction, Refusal> {
+    let conversation = desk.managed(id, call).await?;
+    let caller = &principal(call)?.name;
+    let invitation = Invitation {
+        from_user: caller.clone(),
+        from_display_name: desk.staff.display_name(caller)?,
+        text: text.to_owned(),
+        wall_ms: desk.now_ms(),
+        read: false,
+    };
+    let ids: Vec<_> = users
+        .iter()
+        .map(|user| conversation_grant_id(id, user))
+        .collect();
+    let reads: Vec<_> = ids
+        .iter()
+        .map(|id| desk.context.store.get::<Grant>(cell, id))
+        .collect();
+    let found = try_join_all(reads).await?;
+    let mut writes = Transaction::default();
+    for (name, found) in users.iter().zip(found) {
+        let user = desk
+            .staff
+            .get(name)?
+            .ok_or_else(|| not_found("user", name))?;
+        let mut grant = Grant {
+            conversation_id: id.to_owned(),
+            user: user.name,
+            user_display_name: user.display_name,
+            customer_display_name: conversation.customer_display_name.clone(),
+            ..found.clone().map(|found| found.value).unwrap_or_default()
+        };
+        match kind {
+            InboxKind::Consultation => grant.consultation = Some(invitation.clone()),
+            _ => grant.mention = Some(invitation.clone()),
+        }
+        writes.create_or_update(found.as_ref(), &grant);
+    }
+    Ok(writes)
+}
+
+async fn end_consultation(
+    desk: &Desk,
+    request: &v1::EndConsultationRequest,
+    call: &ForwardCall,
+) -> Result<v1::EndConsultationResponse, Refusal> {
+    let (cell, id) = locate(&request.conversation_id)?;
+    validate::name("user", &request.user)?;
+    let store = &desk.context.store;
+    let rule = || async {
+        match principal(call)?.name == request.user {
+            true => desk.readable(&id, call).await?,
+            false => desk.managed(&id, call).await?,
+        };
+        let grant_id = conversation_grant_id(&id, &request.user);
+        let mut writes = Transaction::default();
+        if let Some(found) = store.get::<Grant>(cell, &grant_id).await? {
+            let grant = Grant {
+                consultation: None,
+                ..found.value.clone()
+            };
+            match &grant.mention {
+                Some(mention) if mention.is_live(desk.now_ms()) => {
+                    writes.update(&found, &grant).use_reserve()
+                }
+                _ => writes.require_unchanged(&found).delete::<Grant>(&grant_id),
+            };
+        }
+        Ok((writes, v1::EndConsultationResponse {}))
+    };
+    store.write(call, (cell, &request.request_id), rule).await
+}
+
+async fn list(desk: &Desk, call: &ForwardCall) -> Result<v1::ListInboxResponse, Refusal> {
+    let prefix = format!("{}/", principal(call)?.name);
+    let scan = Scan {
+        reverse: true,
+        limit: INBOX_ITEMS_MAX,
+        ..Scan::prefix(Grant::KIND, Order::IndexKey, &prefix)
+    };
+    let store = &desk.context.store;
+    let mut cells = store.groups();
+    cells.retain(|group| *group != CONTROL_GROUP);
+    let read =
+        |cell: u32| tokio::time::timeout(LEADER_WAIT, store.scan::<Grant>(cell, scan.clone()));
+    let pages = join_all(cells.clone().into_iter().map(read)).await;
+    let (mut inbox, now_ms) = (v1::ListInboxResponse::default(), desk.now_ms());
+    for (cell, page) in cells.into_iter().zip(pages) {
+        match page {
+            Ok(Ok(page)) => {
+                let items = page
+                    .items
+                    .iter()
+                    .flat_map(|grant| grant.value.items(now_ms));
+                inbox.items.extend(items);
+            }
+            _ => inbox.missing_cells.push(group_name(cell)),
+        }
+    }
+    inbox.items.sort_by_key(|item| Reverse(item.wall_ms));
+    inbox.items.truncate(INBOX_ITEMS_MAX as usize);
+    Ok(inbox)
+}
+
+async fn mark_read(
+    desk: &Desk,
+    request: &v1::MarkMentionReadRequest,
+    call: &ForwardCall,
+) -> Result<v1::MarkMentionReadResponse, Refusal> {
+    let (cell, id) = locate(&request.conversation_id)?;
+    let grant_id = conversation_grant_id(&id, &principal(call)?.name);
+    let store = &desk.context.store;
+    let rule = || async {
+        let mut writes = Transaction::default();
+        let Some(found) = store.get::<Grant>(cell, &grant_id).await? else {
+            desk.readable(&id, call).await?;
+            return Ok((writes, v1::MarkMentionReadResponse {}));
+        };
+        let mut grant = found.value.clone();
+        if let Some(mention) = &mut grant.mention {
+            mention.read = true;
+            writes.update(&found, &grant);
+        }
+        Ok((writes, v1::MarkMentionReadResponse {}))
+    };
+    store.write(call, (cell, &request.request_id), rule).await
+}

@@ -1,0 +1,240 @@
+//! Canned replies. A personal reply's owner is its author, and a shared reply's owner is empty.
+//!
+//! Invariant: a reply and its owner's totals change in one transaction, so concurrent writes cannot
+//! exceed the limits.
+
+use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{RefusalExt as _, field_invalid, not_found, permission_denied, refusal};
+use requests::methods::Handlers;
+use requests::validate;
+use service_kit::{CONTROL_GROUP, Entity, Order, Scan, Store, Stored, Transaction, principal};
+
+use crate::stored::{Reply, ReplyUsage};
+use crate::{Desk, v1};
+
+const SHORTCUT_CHARS_MAX: usize = 64;
+const TEXT_BYTES_MAX: usize = 8 * 1024;
+const SHARED_MAX: u64 = 500;
+const PERSONAL_MAX: u64 = 100;
+/// Maximum total text of one user's replies. It keeps 1,000 users within about half of the control
+/// group's default quota.
+const PERSONAL_BYTES_MAX: u64 = 64 * 1024;
+const VARIABLES: [&str; 3] = ["customer.name", "agent.name", "conversation.id"];
+
+/// Returns a reply's record ID. User names contain no slash.
+fn reply_id(owner: &str, shortcut: &str) -> String {
+    format!("{owner}/{shortcut}")
+}
+
+impl Entity for Reply {
+    const KIND: &'static str = "canned_reply";
+
+    fn id(&self) -> String {
+        reply_id(&self.owner, &self.shortcut)
+    }
+}
+
+impl Entity for ReplyUsage {
+    const KIND: &'static str = "canned_reply_usage";
+
+    fn id(&self) -> String {
+        reply_id(&self.owner, "")
+    }
+}
+
+pub(crate) fn declare(handlers: &mut Handlers<Desk>) {
+    handlers.add::<v1::ListCannedRepliesRequest>(|desk, _, call| Box::pin(list(desk, call)));
+    handlers
+        .add::<v1::SetCannedReplyRequest>(|desk, request, call| Box::pin(set(desk, request, call)));
+    handlers.add::<v1::DeleteCannedReplyRequest>(|desk, request, call| {
+        Box::pin(delete(desk, request, call))
+    });
+}
+
+async fn list(desk: &Desk, call: &ForwardCall) -> Result<v1::ListCannedRepliesResponse, Refusal> {
+    let caller = principal(call)?;
+    let personal = async {
+        match caller.role() {
+            // An API key may have the same name as a user.
+            Role::Integration => Ok(Vec::new()),
+            _ => owned_by(desk, &caller.name).await,
+        }
+    };
+    let (mut replies, shared) = futures::future::try_join(personal, owned_by(desk, "")).await?;
+    replies.extend(shared);
+    replies.sort_by(|left, right| left.shortcut.cmp(&right.shortcut));
+    Ok(v1::ListCannedRepliesResponse { replies })
+}
+
+async fn owned_by(desk: &Desk, owner: &str) -> Result<Vec<v1::CannedReply>, Refusal> {
+    let from_leader = async {
+        let mut scan = Scan::prefix(Reply::KIND, Order::Id, &reply_id(owner, ""));
+        let mut found = Vec::new();
+        loop {
+            let page = desk
+                .context
+                .store
+                .scan::<Reply>(CONTROL_GROUP, scan.clone())
+                .await?;
+            found.extend(page.items);
+            if page.next_cursor.is_empty() {
+                return Ok(found);
+            }
+            scan.cursor = page.next_cursor;
+        }
+    };
+    let found = desk
+        .read_control(from_leader, |local| local.all::<Reply>())
+        .await?;
+    let owned = found.into_iter().filter(|reply| reply.value.owner == owner);
+    let to_api = |reply: Stored<Reply>| v1::CannedReply {
+        shortcut: reply.value.shortcut,
+        text: reply.value.text,
+        shared: owner.is_empty(),
+    };
+    Ok(owned.map(to_api).collect())
+}
+
+async fn set(
+    desk: &Desk,
+    request: &v1::SetCannedReplyRequest,
+    call: &ForwardCall,
+) -> Result<v1::SetCannedReplyResponse, Refusal> {
+    let reply = request.reply.as_ref();
+    let reply = reply.ok_or_else(|| field_invalid("reply", "is required"))?;
+    let owner = writable_owner(principal(call)?, reply.shared)?;
+    validate_shortcut("reply.shortcut", &reply.shortcut)?;
+    validate_text(&reply.text)?;
+    let store = &desk.context.store;
+    let rule = || async {
+        let writes = change(store, owner, &reply.shortcut, Some(&reply.text)).await?;
+        Ok((writes, v1::SetCannedReplyResponse {}))
+    };
+    store
+        .write(call, (CONTROL_GROUP, &request.request_id), rule)
+        .await
+}
+
+async fn delete(
+    desk: &Desk,
+    request: &v1::DeleteCannedReplyRequest,
+    call: &ForwardCall,
+) -> Result<v1::DeleteCannedReplyResponse, Refusal> {
+    let owner = writable_owner(principal(call)?, request.shared)?;
+    validate_shortcut("shortcut", &request.shortcut)?;
+    let store = &desk.context.store;
+    let rule = || async {
+        let writes = change(store, owner, &request.shortcut, None).await?;
+        Ok((writes, v1::DeleteCannedReplyResponse {}))
+    };
+    store
+        .write(call, (CONTROL_GROUP, &request.request_id), rule)
+        .await
+}
+
+/// Returns the writes that set a reply to `text`, or delete it if there is none.
+async fn change(
+    store: &Store,
+    owner: &str,
+    shortcut: &str,
+    text: Option<&str>,
+) -> Result<Transaction, Refusal> {
+    // The totals are read first, so that their revision also guards the reply.
+    let totals = store
+        .get::<ReplyUsage>(CONTROL_GROUP, &reply_id(owner, ""))
+        .await?;
+    let id = reply_id(owner, shortcut);
+    let old = store.get::<Reply>(CONTROL_GROUP, &id).await?;
+    let mut usage = totals
+        .clone()
+        .map(|totals| totals.value)
+        .unwrap_or_default();
+    owner.clone_into(&mut usage.owner);
+    if let Some(old) = &old {
+        usage.count = usage.count.saturating_sub(1);
+        usage.bytes = usage.bytes.saturating_sub(old.value.text.len() as u64);
+    }
+    let mut writes = Transaction::default();
+    if let Some(text) = text {
+        usage.count += 1;
+        usage.bytes += text.len() as u64;
+        check_limits(&usage)?;
+        let reply = Reply {
+            owner: owner.to_owned(),
+            shortcut: shortcut.to_owned(),
+            text: text.to_owned(),
+        };
+        writes.put(&reply).create_or_update(totals.as_ref(), &usage);
+        return Ok(writes);
+    }
+    let (totals, _) = totals
+        .zip(old)
+        .ok_or_else(|| not_found(Reply::KIND, shortcut))?;
+    writes.require_unchanged(&totals).delete::<Reply>(&id);
+    match usage.count {
+        0 => writes.delete::<ReplyUsage>(&usage.id()),
+        _ => writes.put(&usage).use_reserve(),
+    };
+    Ok(writes)
+}
+
+fn check_limits(usage: &ReplyUsage) -> Result<(), Refusal> {
+    let (what, limit) = match usage.owner.is_empty() {
+        true if usage.count > SHARED_MAX => ("shared replies", SHARED_MAX),
+        false if usage.count > PERSONAL_MAX => ("personal replies", PERSONAL_MAX),
+        false if usage.bytes > PERSONAL_BYTES_MAX => {
+            ("bytes of personal replies", PERSONAL_BYTES_MAX)
+        }
+        _ => return Ok(()),
+    };
+    let message = format!("too many {what} (limit {limit}); delete a reply first");
+    Err(refusal(ErrorReason::ResourceExhausted, message)
+        .with("what", what)
+        .with("limit", limit))
+}
+
+/// Returns the owner of the shared or the caller's personal replies, if the caller may change them.
+fn writable_owner(caller: &Principal, shared: bool) -> Result<&str, Refusal> {
+    match (caller.role(), shared) {
+        (Role::Agent, true) => Err(permission_denied(
+            "only supervisors and admins can change shared replies",
+        )),
+        (Role::Integration, false) => Err(permission_denied(
+            "an API key can change only shared replies",
+        )),
+        (_, true) => Ok(""),
+        (_, false) => Ok(&caller.name),
+    }
+}
+
+fn validate_shortcut(field: &str, shortcut: &str) -> Result<(), Refusal> {
+    let is_allowed = |character: char| character.is_alphanumeric() || character == '-';
+    if (1..=SHORTCUT_CHARS_MAX).contains(&shortcut.chars().count())
+        && shortcut.chars().all(is_allowed)
+    {
+        return Ok(());
+    }
+    let problem = format!("must have 1 to {SHORTCUT_CHARS_MAX} letters, digits and hyphens");
+    Err(field_invalid(field, problem))
+}
+
+/// Refuses unknown variables, which would otherwise reach a customer as they are.
+fn validate_text(text: &str) -> Result<(), Refusal> {
+    validate::max_bytes("reply.text", text, TEXT_BYTES_MAX)?;
+    validate::text(text)?;
+    let is_known = |name: &str| match name.strip_prefix("attribute.") {
+        Some(attribute) => !attribute.is_empty() && !attribute.contains(char::is_whitespace),
+        None => VARIABLES.contains(&name),
+    };
+    let mut openings = text.split("{{").skip(1);
+    if openings.all(|rest| {
+        rest.split_once("}}")
+            .is_some_and(|(name, _)| is_known(name))
+    }) {
+        return Ok(());
+    }
+    let problem = "has an unknown variable; use {{customer.name}}, {{agent.name}}, \
+                   {{conversation.id}} or {{attribute.NAME}}";
+    Err(field_invalid("reply.text", problem))
+}

@@ -1,0 +1,452 @@
+//! Tests of `DeskService`, on in-memory stores and a fake engine.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::Config;
+use platform::memory::ManualClock;
+use ports::RecordReplica as _;
+use proto_api::rpc::{Rpc, decode_response};
+use proto_api::v1 as engine;
+use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{quorum_lost, refusal};
+use requests::methods::{Dispatch, Handlers, MethodTable};
+use service_kit::testing::{FixedCluster, FixedStaff, MemoryStore, context, serve_api};
+use service_kit::{Dispatcher, Registry, Snapshot, Store};
+
+use crate::DAY_MS;
+use crate::stored::Grant;
+use crate::v1::*;
+
+const ID: &str = "c1-7";
+/// The agent who has the conversation.
+const OWNER: &str = "li-wei";
+const COLLEAGUE: &str = "wang-fang";
+const STAFF: FixedStaff = FixedStaff(&[
+    (OWNER, Role::Agent),
+    (COLLEAGUE, Role::Agent),
+    ("root", Role::Admin),
+    ("sue", Role::Supervisor),
+]);
+
+/// Shows the conversation to all but the agents who neither have it nor hold a grant.
+async fn get_conversation(
+    store: &Store,
+    call: &ForwardCall,
+) -> Result<engine::GetConversationResponse, Refusal> {
+    let caller = service_kit::principal(call)?;
+    let grant_id = requests::conversation_grant_id(ID, &caller.name);
+    let grant = store.get::<Grant>(1, &grant_id).await?;
+    if caller.role() == Role::Agent && caller.name != OWNER && grant.is_none() {
+        return Err(refusal(ErrorReason::ConversationNotFound, "not found"));
+    }
+    let conversation = engine::ConversationSummary {
+        conversation_id: ID.to_owned(),
+        queue: "travel-en".to_owned(),
+        agent: OWNER.to_owned(),
+        ..Default::default()
+    };
+    Ok(engine::GetConversationResponse {
+        conversation: Some(conversation),
+        ..Default::default()
+    })
+}
+
+/// Lists the colleague as available while the first cell has a quorum.
+async fn list_agents(store: &Store) -> Result<engine::ListAgentsResponse, Refusal> {
+    store.get::<Grant>(1, "").await?;
+    let agent = engine::AgentSummary {
+        agent: COLLEAGUE.to_owned(),
+        site: "sha".to_owned(),
+        lease: engine::LeaseState::Alive.into(),
+        status: Some(engine::AgentStatus {
+            ready: true,
+            ..Default::default()
+        }),
+        capacity: 100,
+        ..Default::default()
+    };
+    Ok(engine::ListAgentsResponse {
+        agents: vec![agent],
+        ..Default::default()
+    })
+}
+
+fn declare_engine(handlers: &mut Handlers<Store>) {
+    handlers.add::<engine::GetConversationRequest>(|store, _, call| {
+        Box::pin(get_conversation(store, call))
+    });
+    handlers.add::<engine::ListAgentsRequest>(|store, _, _| Box::pin(list_agents(store)));
+    handlers.add::<engine::ListQueuesRequest>(|_, _, _| Box::pin(async { Err(quorum_lost()) }));
+}
+
+struct Fixture {
+    memory: Arc<MemoryStore>,
+    clock: ManualClock,
+    methods: MethodTable,
+    _engine: Arc<dyn Dispatcher>,
+}
+
+impl Fixture {
+    fn start() -> Self {
+        let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+        env.clock = Arc::new(clock.clone());
+        let (mut context, memory) = context(env, Config::default());
+        let routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+        context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
+        let mut registry = Registry::default();
+        crate::register(&context, &mut registry, Arc::new(STAFF));
+        Self {
+            memory,
+            clock,
+            methods: registry.methods,
+            _engine: serve_api(
+                &context,
+                Handlers::new(&[declare_engine]),
+                context.store.clone(),
+            ),
+        }
+    }
+
+    async fn call_as<R: Rpc>(&self, caller: Principal, request: R) -> Result<R::Response, Refusal> {
+        let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
+            panic!("services run on the edge");
+        };
+        let call = ForwardCall {
+            principal: Some(Box::new(caller)),
+            ..ForwardCall::new(&request)
+        };
+        decode_response(handlers.call(&call).await)
+    }
+
+    async fn ok<R: Rpc>(&self, user: &str, request: R) -> R::Response {
+        self.call_as(STAFF.principal(user), request).await.unwrap()
+    }
+
+    async fn refused<R: Rpc>(&self, user: &str, request: R) -> ErrorReason {
+        let result = self.call_as(STAFF.principal(user), request).await;
+        result.map(drop).unwrap_err().reason()
+    }
+
+    fn grants(&self) -> usize {
+        let records = Snapshot(self.memory.groups[1].records());
+        records.all::<Grant>().unwrap().len()
+    }
+}
+
+fn strings(items: &[&str]) -> Vec<String> {
+    items.iter().map(|item| (*item).to_owned()).collect()
+}
+
+fn set_reply(request_id: &str, shortcut: &str, text: &str, shared: bool) -> SetCannedReplyRequest {
+    SetCannedReplyRequest {
+        request_id: request_id.to_owned(),
+        reply: Some(CannedReply {
+            shortcut: shortcut.to_owned(),
+            text: text.to_owned(),
+            shared,
+        }),
+    }
+}
+
+fn tag(request_id: &str, add: &[&str], remove: &[&str]) -> TagConversationRequest {
+    TagConversationRequest {
+        request_id: request_id.to_owned(),
+        conversation_id: ID.to_owned(),
+        add: strings(add),
+        remove: strings(remove),
+    }
+}
+
+fn disposition(code: &str) -> SetDispositionRequest {
+    SetDispositionRequest {
+        request_id: code.to_owned(),
+        conversation_id: ID.to_owned(),
+        disposition: code.to_owned(),
+        summary: "private summary".to_owned(),
+    }
+}
+
+fn annotations() -> GetAnnotationsRequest {
+    GetAnnotationsRequest {
+        conversation_id: ID.to_owned(),
+    }
+}
+
+fn mention(users: &[&str]) -> MentionColleaguesRequest {
+    MentionColleaguesRequest {
+        request_id: "mention".to_owned(),
+        conversation_id: ID.to_owned(),
+        users: strings(users),
+        text: "好".repeat(200),
+    }
+}
+
+fn consult(request_id: &str, user: &str) -> StartConsultationRequest {
+    StartConsultationRequest {
+        request_id: request_id.to_owned(),
+        conversation_id: ID.to_owned(),
+        user: user.to_owned(),
+        text: "Can we refund this?".to_owned(),
+    }
+}
+
+fn end(user: &str) -> EndConsultationRequest {
+    EndConsultationRequest {
+        request_id: "end".to_owned(),
+        conversation_id: ID.to_owned(),
+        user: user.to_owned(),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn settings_start_with_defaults_and_refuse_bad_or_stale_writes() {
+    let desk = Fixture::start();
+    let defaults = desk.ok(OWNER, GetDeskSettingsRequest {}).await;
+    assert_eq!(defaults.revision, 0);
+    assert_eq!(defaults.settings.unwrap().dispositions[0].code, "resolved");
+    let set = |request_id: &str, codes: &[&str]| {
+        let choices = strings(codes).into_iter().map(|code| Choice {
+            code,
+            label: String::new(),
+        });
+        SetDeskSettingsRequest {
+            request_id: request_id.to_owned(),
+            settings: Some(DeskSettings {
+                dispositions: choices.collect(),
+                ..Default::default()
+            }),
+            revision: 0,
+        }
+    };
+    for codes in [&["Sold"][..], &[""], &["sold", "sold"]] {
+        assert_eq!(
+            desk.refused("root", set("a", codes)).await,
+            ErrorReason::FieldInvalid
+        );
+    }
+    desk.ok("root", set("a", &["sold"])).await;
+    assert_eq!(
+        desk.refused("root", set("b", &["lost"])).await,
+        ErrorReason::Conflict
+    );
+    desk.memory.groups[0].set_quorum(false);
+    assert_eq!(
+        desk.refused(OWNER, disposition("resolved")).await,
+        ErrorReason::FieldInvalid
+    );
+    desk.ok(OWNER, disposition("sold")).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn personal_replies_are_private_and_readable_without_a_quorum() {
+    let desk = Fixture::start();
+    let shared = set_reply(
+        "a",
+        "hi",
+        "Hello {{customer.name}}, {{attribute.tier}}",
+        true,
+    );
+    assert_eq!(
+        desk.refused(OWNER, shared.clone()).await,
+        ErrorReason::PermissionDenied
+    );
+    desk.ok("sue", shared).await;
+    desk.ok(OWNER, set_reply("b", "再见", "Bye", false)).await;
+    let key = Principal {
+        role: Role::Integration.into(),
+        ..STAFF.principal(OWNER)
+    };
+    for has_quorum in [true, false] {
+        desk.memory.groups[0].set_quorum(has_quorum);
+        let list = ListCannedRepliesRequest {};
+        assert_eq!(desk.ok(OWNER, list).await.replies.len(), 2);
+        assert_eq!(desk.ok(COLLEAGUE, list).await.replies.len(), 1);
+        assert_eq!(
+            desk.call_as(key.clone(), list).await.unwrap().replies.len(),
+            1
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn replies_are_validated_and_limited() {
+    let desk = Fixture::start();
+    let longest = "x".repeat(8 * 1024);
+    let too_long = format!("{longest}x");
+    for (shortcut, text) in [
+        ("", "a"),
+        ("a/b", "a"),
+        ("a", "{{secret}}"),
+        ("a", "{{agent.name"),
+        ("a", too_long.as_str()),
+    ] {
+        let request = set_reply("bad", shortcut, text, false);
+        assert_eq!(
+            desk.refused(OWNER, request).await,
+            ErrorReason::FieldInvalid
+        );
+    }
+    for name in ["a", "b", "c", "d", "e", "f", "g", "h"] {
+        desk.ok(OWNER, set_reply(name, name, &longest, false)).await;
+    }
+    let extra = set_reply("i", "i", "x", false);
+    assert_eq!(
+        desk.refused(OWNER, extra.clone()).await,
+        ErrorReason::ResourceExhausted
+    );
+    let delete = DeleteCannedReplyRequest {
+        request_id: "delete".to_owned(),
+        shortcut: "a".to_owned(),
+        shared: false,
+    };
+    assert_eq!(
+        desk.refused(COLLEAGUE, delete.clone()).await,
+        ErrorReason::NotFound
+    );
+    desk.ok(OWNER, delete).await;
+    desk.ok(OWNER, extra).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn annotations_are_normalized_and_announced_without_free_text() {
+    let desk = Fixture::start();
+    let tagged = desk
+        .ok(OWNER, tag("a", &[" Private ", "billing", "private"], &[]))
+        .await;
+    assert_eq!(tagged.tags, ["billing", "private"]);
+    desk.ok(OWNER, tag("unchanged", &["billing"], &[])).await;
+    let many: Vec<_> = (0..19).map(|number| number.to_string()).collect();
+    let many: Vec<_> = many.iter().map(String::as_str).collect();
+    for bad in [
+        tag("b", &[" "], &[]),
+        tag("b", &["x"], &["X"]),
+        tag("b", &many, &[]),
+    ] {
+        assert_eq!(desk.refused(OWNER, bad).await, ErrorReason::FieldInvalid);
+    }
+    desk.ok(OWNER, disposition("resolved")).await;
+    let found = desk.ok("sue", annotations()).await;
+    assert_eq!(
+        (found.tags, found.disposition),
+        (tagged.tags, "resolved".to_owned())
+    );
+    let records = desk.memory.groups[1].records();
+    let events: Vec<_> = records.events_after(0).map(|entry| &entry.event).collect();
+    let kinds: Vec<_> = events.iter().map(|event| event.kind.as_str()).collect();
+    assert_eq!(
+        kinds,
+        ["conversation.tagged", "conversation.disposition_set"]
+    );
+    assert!(!format!("{events:?}").contains("private"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn consulted_colleague_can_read_but_not_pass_on_or_set_the_disposition() {
+    let desk = Fixture::start();
+    let (hidden, denied) = (
+        ErrorReason::ConversationNotFound,
+        ErrorReason::PermissionDenied,
+    );
+    assert_eq!(desk.refused(COLLEAGUE, annotations()).await, hidden);
+    assert_eq!(desk.refused(COLLEAGUE, tag("a", &["x"], &[])).await, hidden);
+    desk.ok(OWNER, consult("a", COLLEAGUE)).await;
+    assert_eq!(
+        desk.ok(COLLEAGUE, annotations()).await.consultations.len(),
+        1
+    );
+    assert_eq!(desk.refused(COLLEAGUE, consult("b", "sue")).await, denied);
+    assert_eq!(desk.refused(COLLEAGUE, mention(&["sue"])).await, denied);
+    assert_eq!(desk.refused(COLLEAGUE, disposition("spam")).await, denied);
+    assert_eq!(desk.refused(COLLEAGUE, end("sue")).await, denied);
+    let limited = Principal {
+        queues: strings(&["city-zh"]),
+        ..STAFF.principal("sue")
+    };
+    let passed_on = desk.call_as(limited, consult("c", COLLEAGUE)).await;
+    assert_eq!(passed_on.unwrap_err().reason(), denied);
+    desk.ok(COLLEAGUE, end(COLLEAGUE)).await;
+    assert_eq!(desk.grants(), 0);
+    // A retry succeeds although the colleague has lost access.
+    desk.ok(COLLEAGUE, end(COLLEAGUE)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn mention_outlives_a_consultation_and_expires_after_a_day() {
+    let desk = Fixture::start();
+    assert_eq!(
+        desk.refused(OWNER, mention(&[])).await,
+        ErrorReason::FieldInvalid
+    );
+    assert_eq!(
+        desk.refused(OWNER, mention(&[OWNER])).await,
+        ErrorReason::FieldInvalid
+    );
+    assert_eq!(
+        desk.refused(OWNER, mention(&[COLLEAGUE, "zed"])).await,
+        ErrorReason::NotFound
+    );
+    assert_eq!(desk.grants(), 0);
+    desk.ok(OWNER, mention(&[COLLEAGUE, COLLEAGUE])).await;
+    desk.ok(OWNER, consult("a", COLLEAGUE)).await;
+    assert_eq!(desk.ok(COLLEAGUE, ListInboxRequest {}).await.items.len(), 2);
+    desk.ok(OWNER, end(COLLEAGUE)).await;
+    let read = MarkMentionReadRequest {
+        request_id: "read".to_owned(),
+        conversation_id: ID.to_owned(),
+    };
+    desk.ok(COLLEAGUE, read).await;
+    desk.memory.groups[2].set_quorum(false);
+    let inbox = desk.ok(COLLEAGUE, ListInboxRequest {}).await;
+    let facts = inbox
+        .items
+        .iter()
+        .map(|item| (item.kind(), item.read, item.text.len()));
+    assert_eq!(Vec::from_iter(facts), [(InboxKind::Mention, true, 510)]);
+    assert_eq!(inbox.missing_cells, ["c2"]);
+    assert!(desk.ok("sue", ListInboxRequest {}).await.items.is_empty());
+    desk.clock.advance_ms(DAY_MS);
+    assert!(
+        desk.ok(COLLEAGUE, ListInboxRequest {})
+            .await
+            .items
+            .is_empty()
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn directory_is_filtered_cached_and_answers_without_quorums() {
+    let desk = Fixture::start();
+    let search = |query: &str, site: &str| GetDirectoryRequest {
+        query: query.to_owned(),
+        site: site.to_owned(),
+        ..Default::default()
+    };
+    let all = desk.ok(OWNER, search("", "")).await;
+    assert_eq!(
+        (all.colleagues[0].user.as_str(), all.colleagues[0].available),
+        (COLLEAGUE, true)
+    );
+    assert!(all.colleagues.iter().all(|it| it.agent != OWNER));
+    assert!(all.colleagues.iter().any(|it| it.user.is_empty()));
+    assert!(
+        desk.ok(OWNER, search("WANG-F", "fra"))
+            .await
+            .colleagues
+            .is_empty()
+    );
+    assert_eq!(
+        desk.refused(OWNER, search("", "moon")).await,
+        ErrorReason::NotFound
+    );
+    for group in &desk.memory.groups {
+        group.set_quorum(false);
+    }
+    assert_eq!(desk.ok(OWNER, search("", "")).await, all);
+    tokio::time::advance(Duration::from_secs(2)).await;
+    let degraded = desk.ok(OWNER, search("WANG-F", "sha")).await;
+    assert!(!degraded.colleagues[0].online);
+    assert_eq!(degraded.missing_cells, ["c1", "c2"]);
+    assert_eq!(degraded.queues.len(), all.queues.len());
+}

@@ -1,0 +1,53 @@
+//! What a service can look up on its own node: staff users, the routing configuration and cells.
+//!
+//! The answers come from the local replica of the control group. They need no quorum, and may lag a
+//! change that was made through another node.
+
+use std::sync::Arc;
+
+use proto_api::v1::{Refusal, Role};
+use types::ids::AgentId;
+use types::routing_config::{AgentProfile, RoutingConfig};
+
+/// An enabled staff user.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StaffUser {
+    /// The user name.
+    pub name: String,
+    /// The user's name for display, or else their agent's, or else the user name.
+    pub display_name: String,
+    /// The role: agent, supervisor or admin.
+    pub role: Role,
+    /// The agent that the user works as. Empty if the user handles no conversations.
+    pub agent: String,
+}
+
+/// The enabled staff users. Lookups return `INTERNAL` if a stored user is corrupt.
+pub trait StaffDirectory: Send + Sync {
+    /// Returns all enabled users, sorted by name.
+    fn list(&self) -> Result<Vec<StaffUser>, Refusal>;
+
+    /// Returns the user with this name, unless they are disabled.
+    fn get(&self, name: &str) -> Result<Option<StaffUser>, Refusal>;
+
+    /// Returns a user's name for display, or `name` if there is no such enabled user.
+    fn display_name(&self, name: &str) -> Result<String, Refusal> {
+        let user = self.get(name)?;
+        Ok(user.map_or_else(|| name.to_owned(), |user| user.display_name))
+    }
+}
+
+/// The cluster's configuration, as this node knows it.
+pub trait ClusterView: Send + Sync {
+    /// Returns the active routing configuration, or `None` while the cluster is forming.
+    fn routing_config(&self) -> Option<Arc<RoutingConfig>>;
+
+    /// Returns the lowest-numbered cell, whether or not it is running. Once there is one, it changes
+    /// only if that cell is abandoned.
+    fn first_cell(&self) -> Option<u32>;
+}
+
+/// Returns the configured profile of the agent with this ID.
+pub fn agent_profile<'a>(config: &'a RoutingConfig, agent: &str) -> Option<&'a AgentProfile> {
+    config.agents.get(&AgentId::new(agent).ok()?)
+}

@@ -1,0 +1,255 @@
+//! `TeamChatService`: lists rooms and messages, posts, and records how far a user has read.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::{try_join, try_join3};
+use proto_api::v1::{ErrorReason, Principal, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{field_invalid, message_too_large, no_routing_config};
+use requests::methods::Handlers;
+use requests::validate;
+use service_kit::{Entity, Order, Scan, Stored, Transaction, principal};
+
+use crate::model::{SHARED_ROOMS, direct_rooms_of, post_id};
+use crate::rooms::Room;
+use crate::stored::{Post, ReadPositions, RoomHead};
+use crate::{TeamChat, v1};
+
+const TEXT_BYTES_MAX: usize = 8 * 1024;
+const PAGE_MESSAGES_MAX: u32 = 100;
+const DIRECT_ROOMS_MAX: u32 = 100;
+/// How often a post starts over after the store's eight attempts. An attempt fails only because
+/// another write succeeded, so 64 concurrent posts to one room all succeed.
+const POST_ROUNDS_MAX: usize = 8;
+/// The longest random pause between those rounds, in milliseconds.
+const POST_PAUSE_MS_MAX: u64 = 50;
+
+pub(crate) fn declare(handlers: &mut Handlers<TeamChat>) {
+    handlers.add::<v1::ListRoomsRequest>(|chat, _, call| Box::pin(chat.list_rooms(call)));
+    handlers.add::<v1::ListTeamMessagesRequest>(|chat, request, call| {
+        Box::pin(chat.list_messages(request, call))
+    });
+    handlers.add::<v1::PostTeamMessageRequest>(|chat, request, call| {
+        Box::pin(chat.post(request, call))
+    });
+    handlers.add::<v1::MarkRoomReadRequest>(|chat, request, call| {
+        Box::pin(chat.mark_read(request, call))
+    });
+}
+
+/// Returns a copy of the caller's stored read positions, or empty ones.
+fn positions_of(caller: &Principal, found: Option<&Stored<ReadPositions>>) -> ReadPositions {
+    ReadPositions {
+        user: caller.name.clone(),
+        positions: found
+            .map(|found| found.value.positions.clone())
+            .unwrap_or_default(),
+    }
+}
+
+impl TeamChat {
+    fn cell(&self) -> Result<u32, Refusal> {
+        self.context
+            .cluster
+            .first_cell()
+            .ok_or_else(no_routing_config)
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.context.env.clock.now_ms()
+    }
+
+    /// Lists the rooms with two index scans and one lookup, which run concurrently.
+    async fn list_rooms(&self, call: &ForwardCall) -> Result<v1::ListRoomsResponse, Refusal> {
+        let (caller, cell, store) = (principal(call)?, self.cell()?, &self.context.store);
+        let direct = Scan {
+            reverse: true,
+            limit: DIRECT_ROOMS_MAX,
+            ..Scan::prefix(
+                RoomHead::KIND,
+                Order::IndexKey,
+                &direct_rooms_of(&caller.name),
+            )
+        };
+        let (shared, direct, positions) = try_join3(
+            store.scan::<RoomHead>(cell, Scan::index_key(RoomHead::KIND, SHARED_ROOMS)),
+            store.scan::<RoomHead>(cell, direct),
+            store.get::<ReadPositions>(cell, &caller.name),
+        )
+        .await?;
+        let (positions, now_ms) = (positions_of(caller, positions.as_ref()), self.now_ms());
+        let mut members = vec![Room::All];
+        members.extend(self.teams_of(caller)?.into_iter().map(Room::Team));
+        let others = direct.items.iter().flat_map(|head| &head.value.users);
+        members.extend(
+            others
+                .filter(|user| **user != caller.name)
+                .cloned()
+                .map(Room::Direct),
+        );
+        let heads = shared.items.into_iter().chain(direct.items);
+        let mut heads: BTreeMap<_, _> = heads.map(|head| (head.value.id(), head.value)).collect();
+        let mut rooms = Vec::new();
+        for room in members {
+            let head = heads.remove(&room.key(caller)).unwrap_or_default();
+            let unread = head.unread(positions.get(&head.room, now_ms), now_ms);
+            let last_message = head.last.and_then(|last| last.into_api(now_ms));
+            let display_name = match &room {
+                Room::All => String::new(),
+                Room::Team(team) => team.clone(),
+                Room::Direct(_) if last_message.is_none() => continue,
+                Room::Direct(user) => self.staff.display_name(user)?,
+            };
+            rooms.push(v1::Room {
+                room: room.id(),
+                display_name,
+                unread,
+                last_message,
+                can_post: self.check_can_post(caller, &room).is_ok(),
+            });
+        }
+        Ok(v1::ListRoomsResponse { rooms })
+    }
+
+    async fn list_messages(
+        &self,
+        request: &v1::ListTeamMessagesRequest,
+        call: &ForwardCall,
+    ) -> Result<v1::ListTeamMessagesResponse, Refusal> {
+        let caller = principal(call)?;
+        let key = self.room(caller, &request.room)?.key(caller);
+        let end = match (request.after_number, request.before_number) {
+            (_, 0) => u64::MAX,
+            (0, before) => before,
+            _ => {
+                return Err(field_invalid(
+                    "before_number",
+                    "cannot be combined with after_number",
+                ));
+            }
+        };
+        let reverse = request.after_number == 0;
+        let scan = Scan {
+            kind: Post::KIND.to_owned(),
+            start: post_id(&key, request.after_number.saturating_add(1)),
+            end: post_id(&key, end),
+            reverse,
+            limit: PAGE_MESSAGES_MAX,
+            ..Scan::default()
+        };
+        let page = self.context.store.scan::<Post>(self.cell()?, scan).await?;
+        let now_ms = self.now_ms();
+        let posts = page.items.into_iter();
+        let mut messages: Vec<_> = posts
+            .filter_map(|post| post.value.into_api(now_ms))
+            .collect();
+        if reverse {
+            messages.reverse();
+        }
+        Ok(v1::ListTeamMessagesResponse {
+            has_more: !page.next_cursor.is_empty() && !messages.is_empty(),
+            messages,
+        })
+    }
+
+    async fn post(
+        &self,
+        request: &v1::PostTeamMessageRequest,
+        call: &ForwardCall,
+    ) -> Result<v1::PostTeamMessageResponse, Refusal> {
+        if request.text.len() > TEXT_BYTES_MAX {
+            return Err(message_too_large(request.text.len(), TEXT_BYTES_MAX));
+        }
+        validate::text(&request.text)?;
+        let (caller, cell) = (principal(call)?, self.cell()?);
+        let write = || {
+            let rule = move || self.append(cell, caller, request);
+            self.context
+                .store
+                .write(call, (cell, request.request_id.as_str()), rule)
+        };
+        for _ in 1..POST_ROUNDS_MAX {
+            match write().await {
+                Err(refused) if refused.reason() == ErrorReason::Conflict => {}
+                result => return result,
+            }
+            let pause_ms = self.context.env.random.next_u64() % POST_PAUSE_MS_MAX;
+            tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+        }
+        write().await
+    }
+
+    /// Returns the writes that add a message to its room and mark the room as read for its author.
+    async fn append(
+        &self,
+        cell: u32,
+        caller: &Principal,
+        request: &v1::PostTeamMessageRequest,
+    ) -> Result<(Transaction, v1::PostTeamMessageResponse), Refusal> {
+        let room = self.room(caller, &request.room)?;
+        self.check_can_post(caller, &room)?;
+        let (key, store) = (room.key(caller), &self.context.store);
+        let (found_head, found_positions) = try_join(
+            store.get::<RoomHead>(cell, &key),
+            store.get::<ReadPositions>(cell, &caller.name),
+        )
+        .await?;
+        let mut head = RoomHead {
+            room: key,
+            users: room.users(caller),
+            ..found_head
+                .clone()
+                .map(|found| found.value)
+                .unwrap_or_default()
+        };
+        let now_ms = self.now_ms();
+        let post = head.append(Post {
+            request_id: request.request_id.clone(),
+            user: caller.name.clone(),
+            display_name: self.staff.display_name(&caller.name)?,
+            text: request.text.clone(),
+            wall_ms: now_ms,
+            ..Post::default()
+        });
+        let mut writes = Transaction::default();
+        writes
+            .put(&post)
+            .create_or_update(found_head.as_ref(), &head);
+        let mut positions = positions_of(caller, found_positions.as_ref());
+        if positions.advance(&head, post.number, now_ms) {
+            writes.create_or_update(found_positions.as_ref(), &positions);
+        }
+        Ok((
+            writes,
+            v1::PostTeamMessageResponse {
+                number: post.number,
+            },
+        ))
+    }
+
+    async fn mark_read(
+        &self,
+        request: &v1::MarkRoomReadRequest,
+        call: &ForwardCall,
+    ) -> Result<v1::MarkRoomReadResponse, Refusal> {
+        let (caller, cell, store) = (principal(call)?, self.cell()?, &self.context.store);
+        let key = self.room(caller, &request.room)?.key(caller);
+        let rule = || async {
+            let (head, found) = try_join(
+                store.get::<RoomHead>(cell, &key),
+                store.get::<ReadPositions>(cell, &caller.name),
+            )
+            .await?;
+            let mut positions = positions_of(caller, found.as_ref());
+            let mut writes = Transaction::default();
+            if head
+                .is_some_and(|head| positions.advance(&head.value, request.number, self.now_ms()))
+            {
+                writes.create_or_update(found.as_ref(), &positions);
+            }
+            Ok((writes, v1::MarkRoomReadResponse {}))
+        };
+        store.write(call, (cell, &request.request_id), rule).await
+    }
+}

@@ -1,0 +1,111 @@
+//! Which rooms a user is in. Teams come from the routing configuration.
+
+use std::collections::BTreeSet;
+
+use proto_api::v1::{Principal, Refusal, Role};
+use requests::errors::{field_invalid, no_routing_config, not_found, permission_denied};
+use requests::validate;
+use service_kit::agent_profile;
+
+use crate::TeamChat;
+
+const ALL: &str = "all";
+const TEAM_PREFIX: &str = "team:";
+const USER_PREFIX: &str = "user:";
+/// Maximum length of a room's ID, which keeps record IDs within the store's limit.
+const ROOM_BYTES_MAX: usize = 256;
+
+/// A room, from the point of view of one of its members.
+pub(crate) enum Room {
+    /// The room for announcements.
+    All,
+    /// The room of the team with this name.
+    Team(String),
+    /// The direct conversation with the user of this name.
+    Direct(String),
+}
+
+impl Room {
+    /// Returns the ID that the API uses.
+    pub(crate) fn id(&self) -> String {
+        match self {
+            Self::All => ALL.to_owned(),
+            Self::Team(team) => format!("{TEAM_PREFIX}{team}"),
+            Self::Direct(user) => format!("{USER_PREFIX}{user}"),
+        }
+    }
+
+    /// Returns the two users of a direct conversation, sorted, and none for other rooms.
+    pub(crate) fn users(&self, caller: &Principal) -> Vec<String> {
+        let Self::Direct(other) = self else {
+            return Vec::new();
+        };
+        let mut users = vec![caller.name.clone(), other.clone()];
+        users.sort();
+        users
+    }
+
+    /// Returns the key in the store, which is the same for all members.
+    pub(crate) fn key(&self, caller: &Principal) -> String {
+        match self {
+            Self::Direct(_) => format!("direct:{}", self.users(caller).join("/")),
+            Self::All | Self::Team(_) => self.id(),
+        }
+    }
+}
+
+fn supervises(caller: &Principal) -> bool {
+    matches!(caller.role(), Role::Supervisor | Role::Admin)
+}
+
+impl TeamChat {
+    /// Returns the names of the teams whose rooms the caller is in.
+    pub(crate) fn teams_of(&self, caller: &Principal) -> Result<BTreeSet<String>, Refusal> {
+        let config = self.context.cluster.routing_config();
+        let config = config.ok_or_else(no_routing_config)?;
+        let agents: Vec<_> = match supervises(caller) {
+            true => config.agents.values().collect(),
+            false => Vec::from_iter(agent_profile(&config, &caller.agent)),
+        };
+        let teams: BTreeSet<_> = agents.iter().map(|agent| &agent.team).collect();
+        Ok(teams
+            .into_iter()
+            .filter(|team| !team.is_empty())
+            .cloned()
+            .collect())
+    }
+
+    /// Parses a room's ID. A team room that the caller is not in is `NOT_FOUND`.
+    pub(crate) fn room(&self, caller: &Principal, id: &str) -> Result<Room, Refusal> {
+        validate::max_bytes("room", id, ROOM_BYTES_MAX)?;
+        if id == ALL {
+            return Ok(Room::All);
+        }
+        if let Some(team) = id.strip_prefix(TEAM_PREFIX) {
+            let team = self.teams_of(caller)?.take(team);
+            return team.map(Room::Team).ok_or_else(|| not_found("room", id));
+        }
+        match id.strip_prefix(USER_PREFIX) {
+            Some(user) if user == caller.name => {
+                Err(field_invalid("room", "must name another user"))
+            }
+            // A slash separates the users in a room's key.
+            Some(user) if !user.contains('/') => {
+                validate::name("room", user)?;
+                Ok(Room::Direct(user.to_owned()))
+            }
+            _ => Err(field_invalid("room", "must be all, team:NAME or user:NAME")),
+        }
+    }
+
+    /// Checks that a member of `room` may post to it.
+    pub(crate) fn check_can_post(&self, caller: &Principal, room: &Room) -> Result<(), Refusal> {
+        match room {
+            Room::All if !supervises(caller) => Err(permission_denied(
+                "only supervisors and admins can post announcements",
+            )),
+            Room::Direct(user) if self.staff.get(user)?.is_none() => Err(not_found("user", user)),
+            _ => Ok(()),
+        }
+    }
+}

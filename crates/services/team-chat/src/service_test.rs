@@ -1,0 +1,219 @@
+//! Tests of `TeamChatService`, on in-memory stores.
+
+use std::sync::Arc;
+
+use config::Config;
+use platform::memory::ManualClock;
+use proto_api::rpc::{Rpc, decode_response};
+use proto_api::v1::{ErrorReason, Refusal, Role};
+use proto_internal::raft::v1::ForwardCall;
+use records::{Key, Query};
+use requests::methods::Dispatch;
+use service_kit::testing::{FixedCluster, FixedStaff, context};
+use service_kit::{Entity as _, Registry, ServiceContext};
+
+use crate::model::DAY_MS;
+use crate::stored::RoomHead;
+use crate::v1::*;
+
+/// An agent in the team `asia`.
+const LI: &str = "li-wei";
+/// An agent in the team `europe`.
+const FELIX: &str = "felix-braun";
+const STAFF: FixedStaff = FixedStaff(&[
+    (FELIX, Role::Agent),
+    (LI, Role::Agent),
+    ("sue", Role::Supervisor),
+]);
+
+struct Fixture {
+    context: ServiceContext,
+    clock: ManualClock,
+    registry: Registry,
+}
+
+impl Fixture {
+    fn start() -> Self {
+        let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+        env.clock = Arc::new(clock.clone());
+        let (mut context, _) = context(env, Config::default());
+        let routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+        context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
+        let mut registry = Registry::default();
+        crate::register(&context, &mut registry, Arc::new(STAFF));
+        Self {
+            context,
+            clock,
+            registry,
+        }
+    }
+
+    async fn call<R: Rpc>(&self, user: &str, request: R) -> Result<R::Response, Refusal> {
+        let Dispatch::Local(handlers) = &self.registry.methods.get(R::PATH).unwrap().dispatch
+        else {
+            panic!("services run on the edge");
+        };
+        let call = ForwardCall {
+            principal: Some(Box::new(STAFF.principal(user))),
+            ..ForwardCall::new(&request)
+        };
+        decode_response(handlers.call(&call).await)
+    }
+
+    async fn post(&self, user: &str, room: &str, text: &str) -> Result<u64, ErrorReason> {
+        let request = PostTeamMessageRequest {
+            request_id: self.context.env.random.uuid(),
+            room: room.to_owned(),
+            text: text.to_owned(),
+        };
+        let posted = self.call(user, request).await;
+        posted.map(|it| it.number).map_err(|it| it.reason())
+    }
+
+    /// Returns the numbers of a page's messages, and whether there are more.
+    async fn page(
+        &self,
+        user: &str,
+        room: &str,
+        (after_number, before_number): (u64, u64),
+    ) -> Result<(Vec<u64>, bool), ErrorReason> {
+        let request = ListTeamMessagesRequest {
+            room: room.to_owned(),
+            after_number,
+            before_number,
+        };
+        let page = self.call(user, request).await.map_err(|it| it.reason())?;
+        Ok((
+            page.messages.iter().map(|it| it.number).collect(),
+            page.has_more,
+        ))
+    }
+
+    async fn mark_read(&self, user: &str, room: &str, number: u64) {
+        let request = MarkRoomReadRequest {
+            request_id: self.context.env.random.uuid(),
+            room: room.to_owned(),
+            number,
+        };
+        self.call(user, request).await.unwrap();
+    }
+
+    /// Returns the user's rooms as `ROOM=UNREAD`.
+    async fn unread(&self, user: &str) -> String {
+        let rooms = self.call(user, ListRoomsRequest {}).await.unwrap().rooms;
+        let rooms = rooms.iter().map(|it| format!("{}={}", it.room, it.unread));
+        Vec::from_iter(rooms).join(" ")
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_members_read_and_post() {
+    let chat = Fixture::start();
+    assert_eq!(
+        chat.post(LI, "all", "hi").await,
+        Err(ErrorReason::PermissionDenied)
+    );
+    assert_eq!(
+        chat.post(LI, "team:europe", "hi").await,
+        Err(ErrorReason::NotFound)
+    );
+    assert_eq!(
+        chat.page(LI, "team:europe", (0, 0)).await,
+        Err(ErrorReason::NotFound)
+    );
+    assert_eq!(chat.post("sue", "all", "news").await, Ok(1));
+    assert_eq!(chat.post("sue", "team:asia", "hi").await, Ok(1));
+    assert_eq!(chat.post(FELIX, "user:li-wei", "hi").await, Ok(1));
+    assert_eq!(chat.post(LI, "user:felix-braun", "hello").await, Ok(2));
+    assert_eq!(
+        chat.unread(LI).await,
+        "all=1 team:asia=1 user:felix-braun=0"
+    );
+    assert_eq!(
+        chat.unread(FELIX).await,
+        "all=1 team:europe=0 user:li-wei=1"
+    );
+    assert!(!chat.unread("sue").await.contains("user:"));
+    assert_eq!(
+        chat.page("sue", "user:li-wei", (0, 0)).await,
+        Ok((vec![], false))
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn bad_input_is_refused() {
+    let chat = Fixture::start();
+    let too_long = "x".repeat(8 * 1024 + 1);
+    for (room, text, reason) in [
+        ("lobby", "hi", ErrorReason::FieldInvalid),
+        ("user:", "hi", ErrorReason::FieldInvalid),
+        ("user:a/b", "hi", ErrorReason::FieldInvalid),
+        ("user:a\0", "hi", ErrorReason::FieldInvalid),
+        ("user:li-wei", "hi", ErrorReason::FieldInvalid),
+        ("user:nobody", "hi", ErrorReason::NotFound),
+        ("team:asia", " ", ErrorReason::MessageEmpty),
+        ("team:asia", too_long.as_str(), ErrorReason::MessageTooLarge),
+    ] {
+        assert_eq!(chat.post(LI, room, text).await, Err(reason), "{room}");
+    }
+    assert_eq!(
+        chat.page(LI, "all", (1, 5)).await,
+        Err(ErrorReason::FieldInvalid)
+    );
+    assert_eq!(
+        chat.page(LI, "all", (u64::MAX, 0)).await,
+        Ok((vec![], false))
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn pages_go_both_ways_and_the_read_position_only_advances() {
+    let chat = Fixture::start();
+    for _ in 0..102 {
+        chat.post("sue", "all", "news").await.unwrap();
+    }
+    assert_eq!(
+        chat.page(LI, "all", (0, 0)).await,
+        Ok((Vec::from_iter(3..=102), true))
+    );
+    assert_eq!(chat.page(LI, "all", (0, 3)).await, Ok((vec![1, 2], false)));
+    assert_eq!(
+        chat.page(LI, "all", (1, 0)).await,
+        Ok((Vec::from_iter(2..=101), true))
+    );
+    chat.mark_read(LI, "all", 100).await;
+    chat.mark_read(LI, "all", 5).await;
+    assert_eq!(chat.unread(LI).await, "all=2 team:asia=0");
+    chat.mark_read(LI, "all", u64::MAX).await;
+    chat.post("sue", "all", "news").await.unwrap();
+    assert_eq!(chat.unread(LI).await, "all=1 team:asia=0");
+}
+
+#[tokio::test(start_paused = true)]
+async fn expired_messages_disappear_and_numbering_continues() {
+    let chat = Fixture::start();
+    for _ in 0..2 {
+        chat.post("sue", "all", "news").await.unwrap();
+        chat.clock.advance_ms(20 * DAY_MS);
+    }
+    assert_eq!(chat.page(LI, "all", (0, 0)).await, Ok((vec![2], false)));
+    assert_eq!(chat.unread(LI).await, "all=1 team:asia=0");
+    chat.clock.advance_ms(20 * DAY_MS);
+    assert_eq!(chat.unread(LI).await, "all=0 team:asia=0");
+    let (store, query) = (
+        &chat.context.store,
+        Query::Get(Key::new(RoomHead::KIND, "all")),
+    );
+    let due = store.query(1, query, None).await.unwrap().records.remove(0);
+    chat.registry.timers[0].fire(1, &due).await.unwrap();
+    let head = store
+        .get::<RoomHead>(1, "all")
+        .await
+        .unwrap()
+        .unwrap()
+        .value;
+    assert_eq!(head.due_at_ms(), 0);
+    assert_eq!(head.last.unwrap().text, "");
+    assert_eq!(chat.post("sue", "all", "news").await, Ok(3));
+    assert_eq!(chat.unread(LI).await, "all=1 team:asia=0");
+}
