@@ -1,4 +1,5 @@
-//! Tests of `antiphon login` and contexts, against `antiphon dev`.
+//! Tests of `antiphon login` and contexts, and of the commands that manage credentials, against
+//! `antiphon dev`.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -7,6 +8,7 @@ use std::process::Stdio;
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::process::Child;
 
 use crate::support::{CommandOutput, antiphon, temp_dir, wait_until, with_timeout};
 
@@ -28,15 +30,78 @@ async fn run(config_home: &Path, line: &str, input: &str) -> anyhow::Result<Comm
     })
 }
 
-#[tokio::test]
-async fn login_saves_a_private_context_that_later_commands_use() -> anyhow::Result<()> {
+/// Starts `antiphon dev`, and returns the process and its API address.
+async fn start_dev() -> anyhow::Result<(Child, String)> {
     let mut dev = antiphon();
     dev.args(["dev", "--headless", "--no-demo", "--port", "0"]);
     let mut dev = dev.stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
-    let mut lines = BufReader::new(dev.stdout.take().context("stdout")?).lines();
+    let mut lines = BufReader::new(dev.stdout.as_mut().context("stdout")?).lines();
     let banner = with_timeout("the addresses", lines.next_line()).await??;
     let banner = banner.context("`antiphon dev` exited")?;
     let addr = banner.split_whitespace().nth(1).context("no address")?;
+    Ok((dev, addr.to_owned()))
+}
+
+#[tokio::test]
+async fn users_api_keys_and_secrets_are_managed_from_the_command_line() -> anyhow::Result<()> {
+    let (_dev, addr) = start_dev().await?;
+    let dir = temp_dir()?;
+    let attempt = async |line: &str, input: &str| {
+        run(dir.path(), &format!("{line} --addr {addr}"), input).await
+    };
+    let succeed = async |line: &str, input: &str| {
+        let output = attempt(line, input).await?;
+        ensure!(output.code == Some(0), "{line}: {output:?}");
+        anyhow::Ok(output.stdout)
+    };
+
+    succeed("user add ines --role agent --password-stdin", "dev\n").await?;
+    let twin = attempt("user add Ines --role agent --password-stdin", "dev\n").await?;
+    twin.ensure_stderr("reason: ALREADY_EXISTS")?;
+    succeed("user set-role ines --role supervisor --site fra", "").await?;
+    succeed(
+        "user reset-password ines --password-stdin",
+        "correct horse battery\n",
+    )
+    .await?;
+    succeed("user disable ines", "").await?;
+    let users = succeed("user list", "").await?;
+    let row = users.lines().find(|row| row.contains("ines"));
+    let has = |word: &&str| row.is_some_and(|row| row.contains(*word));
+    ensure!(["supervisor", "fra", "disabled"].iter().all(has), "{users}");
+
+    let key = succeed("api-key create monitor --scope cluster:read", "").await?;
+    let with_key = format!("whoami --token {}", key.trim());
+    let keys = succeed("api-key list", "").await?;
+    ensure!(
+        keys.contains("monitor") && !keys.contains(key.trim()),
+        "{keys}"
+    );
+    wait_until("the key to be accepted", || async {
+        succeed(&with_key, "").await.is_ok()
+    })
+    .await?;
+    succeed("api-key revoke monitor", "").await?;
+    wait_until("the key to be refused", || async {
+        let output = attempt(&with_key, "").await;
+        output.is_ok_and(|output| output.stderr.contains("reason: UNAUTHENTICATED"))
+    })
+    .await?;
+
+    succeed("secret set smtp", "hunter2\n").await?;
+    let secrets = succeed("secret list", "").await?;
+    ensure!(
+        secrets.contains("smtp") && !secrets.contains("hunter2"),
+        "{secrets}"
+    );
+    succeed("secret delete smtp", "").await?;
+    let deleted = attempt("secret delete smtp", "").await?;
+    deleted.ensure_stderr("reason: NOT_FOUND")
+}
+
+#[tokio::test]
+async fn login_saves_a_private_context_that_later_commands_use() -> anyhow::Result<()> {
+    let (_dev, addr) = start_dev().await?;
     let dir = temp_dir()?;
     let home = dir.path();
     let succeed = async |line: &str, input: &str| {
@@ -61,7 +126,10 @@ async fn login_saves_a_private_context_that_later_commands_use() -> anyhow::Resu
     let identity: Value = serde_json::from_str(&succeed("whoami --output json", "").await?)?;
     ensure!(identity["principal"]["name"] == "admin", "{identity}");
     let listed = succeed("context list", "").await?;
-    ensure!(listed.contains(addr) && !listed.contains(token), "{listed}");
+    ensure!(
+        listed.contains(&addr) && !listed.contains(token),
+        "{listed}"
+    );
     let wrong = run(home, &login, "wrong\n").await?;
     wrong.ensure_stderr("reason: UNAUTHENTICATED")?;
 

@@ -9,6 +9,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use client::{Client, Options};
 use testkit::cluster::{SITES, free_port};
 use tokio::process::Command;
 use tokio::time::timeout;
@@ -135,7 +136,12 @@ async fn rejoin_under_new_name(cluster: &TestCluster, failed: usize) -> anyhow::
         .kill_on_drop(true)
         .spawn()?;
     cluster.wait_until_responding(failed, TIMEOUT).await?;
-    let client = cluster.client(&[failed])?;
+    // The new node is still catching up, and `cluster.client` has only the budget of a status poll.
+    let options = Options {
+        learn_endpoints: false,
+        ..Options::default()
+    };
+    let client = Client::connect([old.api.clone()], options)?.with_token(&cluster.token)?;
     let id = people::open(&client, "neighbor", "Guten Tag").await?;
     let read = client.customer().transcript(&id).await?;
     assert!(!read.items.is_empty());

@@ -87,6 +87,10 @@ impl Edge {
         table
     }
 
+    pub(crate) fn audit(&self) -> &CallAudit {
+        &self.0.audit
+    }
+
     pub(crate) fn leader_client(&self) -> &dyn LeaderClient {
         &*self.0.leader_client
     }

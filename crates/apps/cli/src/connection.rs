@@ -222,6 +222,30 @@ mod tests {
     }
 
     #[test]
+    fn given_token_keeps_the_ca_of_the_context() {
+        let ca_file = tempfile::NamedTempFile::new().unwrap();
+        let prod = Context {
+            addresses: vec!["a:1".to_owned()],
+            ca_file: Some(ca_file.path().to_owned()),
+            ..Context::default()
+        };
+        let saved = Contexts {
+            current: Some("prod".to_owned()),
+            contexts: [("prod".to_owned(), prod)].into(),
+        };
+        for addr in [Vec::new(), vec!["a:1".to_owned()]] {
+            let args = AddrArgs {
+                addr,
+                token: Some(Token("given".to_owned())),
+                ..AddrArgs::default()
+            };
+            let target = Target::resolve(&args, &saved).unwrap();
+            assert_eq!(target.token, args.token);
+            assert!(target.ca_pem.is_some());
+        }
+    }
+
+    #[test]
     fn dev_token_is_tried_only_on_loopback() {
         assert_eq!(token(&["localhost:1", "[::1]:2"]).unwrap(), "dev");
         assert_eq!(token(&["127.0.0.1:1", "10.0.0.1:1"]), None);

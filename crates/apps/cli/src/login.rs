@@ -27,8 +27,7 @@ struct Session {
 
 pub async fn login(args: LoginArgs) -> Result<Exit, CliError> {
     let (name, mut context) = context_for(&args.nodes, &Contexts::load()?)?;
-    let target = Target::anonymous(context.addresses.clone(), context.ca_file.as_deref())?;
-    let client = target.connect()?;
+    let client = sign_in_target(&args.nodes, &context)?.connect()?;
     let session = match args.sso {
         true => sso::sign_in(&client, args.sso_port).await?,
         false => sign_in_with_password(&client, &args, &context.user).await?,
@@ -43,6 +42,15 @@ pub async fn login(args: LoginArgs) -> Result<Exit, CliError> {
     let (user, role) = (&session.principal.name, role_name(&session.principal));
     eprintln!("signed in as {user} ({role}); the current context is {name}");
     Ok(Exit::Ok)
+}
+
+/// Returns the nodes that receive the credentials: those in `--addr`, or else all of the context.
+fn sign_in_target(args: &AddrArgs, context: &Context) -> Result<Target, CliError> {
+    let addresses = match args.addr.is_empty() {
+        true => &context.addresses,
+        false => &args.addr,
+    };
+    Target::anonymous(addresses.clone(), context.ca_file.as_deref())
 }
 
 /// Returns the context to sign in to, and its name. A context of another cluster is replaced only
@@ -190,4 +198,28 @@ pub async fn whoami(args: WhoamiArgs) -> Result<Exit, CliError> {
 fn role_name(principal: &Principal) -> String {
     let name = principal.role().as_str_name();
     name.trim_start_matches("ROLE_").to_lowercase()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn login_uses_the_given_address_and_the_context_keeps_the_others() {
+        let prod = Context {
+            addresses: vec!["a:1".to_owned(), "b:1".to_owned()],
+            ..Context::default()
+        };
+        let saved = Contexts {
+            current: Some("prod".to_owned()),
+            contexts: [("prod".to_owned(), prod)].into(),
+        };
+        let args = AddrArgs {
+            addr: vec!["b:1".to_owned()],
+            ..AddrArgs::default()
+        };
+        let (name, context) = context_for(&args, &saved).unwrap();
+        assert_eq!((name.as_str(), context.addresses.len()), ("prod", 2));
+        assert_eq!(sign_in_target(&args, &context).unwrap().addresses, ["b:1"]);
+    }
 }

@@ -33,9 +33,15 @@ pub(crate) async fn start(
 ) -> io::Result<Services> {
     let mut registry = Registry::default();
     let audit = audit::register(context, &mut registry).await?;
+    let (host, name) = (keys.clone(), context.node_name.clone());
+    let is_staying = move || {
+        let mut members = host.members().into_iter();
+        members.any(|member| member.name == name && !member.is_leaving)
+    };
     let deps = auth::AuthDeps {
         audit: audit.clone(),
         dev_credentials,
+        is_staying: Arc::new(is_staying),
     };
     let authenticator = auth::register(context, &mut registry, deps).await?;
     cluster_keys::register(context, &mut registry, keys);

@@ -15,6 +15,8 @@ pub mod control;
 pub mod error;
 mod ids;
 pub mod records;
+#[cfg(test)]
+mod records_test;
 pub mod routing_config;
 pub mod routing_toml;
 pub mod snapshot;

@@ -19,6 +19,7 @@ use types::ids::{NodeId, Sequence};
 use super::direct_transfer::ActionFailure;
 use super::{LeaderHandler, agent_session};
 use crate::convert;
+use crate::customer_access::check_anonymous_open;
 
 /// Declares the methods for customers and agents.
 pub(super) fn declare(handlers: &mut Handlers<LeaderHandler>) {
@@ -166,6 +167,7 @@ impl LeaderHandler {
         call: &ForwardCall,
     ) -> Result<OpenResponse, Refusal> {
         let request = CustomerAccess::of(call.principal.as_deref())?.bind_open(request)?;
+        check_anonymous_open(call.principal.as_deref(), self.adopted_config().as_deref())?;
         let cleared_by_cell = match self.try_previous_cell(&request, call).await? {
             ControlFlow::Break(opened) => return Ok(opened),
             ControlFlow::Continue(cleared_by_cell) => cleared_by_cell,

@@ -8,13 +8,36 @@ use std::sync::Arc;
 
 use acd::conversation::Conversation;
 use acd::refusal::Refusal as Domain;
-use proto_api::v1::{ErrorReason, Principal, Refusal};
+use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use requests::customer_access::CustomerAccess;
-use requests::errors::acd_refusal;
+use requests::errors::{acd_refusal, permission_denied};
 use requests::validate;
-use types::ids::ConversationId;
+use types::ids::{AccountId, ConversationId};
+use types::routing_config::RoutingConfig;
 
 use super::LeaderHandler;
+
+/// The channels on which anonymous visitors may open conversations.
+const ANONYMOUS_CHANNELS: [&str; 2] = ["web", "app"];
+
+/// Refuses an anonymous visitor unless their account exists and has one of [`ANONYMOUS_CHANNELS`].
+/// A cell without a routing configuration opens no conversation for anyone.
+pub(super) fn check_anonymous_open(
+    principal: Option<&Principal>,
+    config: Option<&RoutingConfig>,
+) -> Result<(), Refusal> {
+    let anonymous = principal.filter(|it| it.role() == Role::Customer && !it.verified);
+    let Some((visitor, config)) = anonymous.zip(config) else {
+        return Ok(());
+    };
+    let account = AccountId::new(visitor.account.as_str()).ok();
+    match account.and_then(|account| config.channel_accounts.get(&account)) {
+        Some(account) if ANONYMOUS_CHANNELS.contains(&account.channel.as_str()) => Ok(()),
+        _ => Err(permission_denied(
+            "an anonymous visitor needs a channel account whose channel is `web` or `app`",
+        )),
+    }
+}
 
 impl LeaderHandler {
     /// Parses a conversation ID and checks that the caller may act for the conversation's customer.

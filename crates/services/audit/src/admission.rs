@@ -1,13 +1,14 @@
 //! Decides which events are recorded, so that a flood cannot fill the disk or the record store.
 //!
 //! Anyone can cause a refusal, so refusals are rate limited, and those over the limit are only
-//! counted. Reads and sign-ins are cheap to repeat, so identical ones are recorded once a minute.
-//! Successful changes are always recorded.
+//! counted. Reads and sign-ins are cheap to repeat, so identical ones are recorded once per period,
+//! as are identical calls that a role forbids. Successful changes are always recorded.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ports::AuditEvent;
+use proto_api::v1::ErrorReason;
 use tokio::time::Instant;
 
 use crate::entry::is_refusal;
@@ -16,10 +17,12 @@ use crate::entry::is_refusal;
 pub(crate) const REFUSAL_BURST: u32 = 120;
 /// The time in which a node earns the right to record one more refusal of a class.
 const REFUSAL_INTERVAL: Duration = Duration::from_secs(60);
-/// The period in which identical reads and sign-ins are recorded once.
-const REPEAT_PERIOD: Duration = Duration::from_secs(60);
+/// The period in which identical sign-ins are recorded once.
+const SIGN_IN_PERIOD: Duration = Duration::from_secs(60);
+/// The period in which identical reads, and identical calls that a role forbids, are recorded once.
+pub(crate) const POLLING_PERIOD: Duration = Duration::from_secs(600);
 /// Maximum number of events that are remembered in a period.
-const REMEMBERED_MAX: usize = 4_096;
+const REMEMBERED_MAX: usize = 16_384;
 const SIGN_IN_SERVICE: &str = "AuthService";
 
 /// What to do with an event.
@@ -52,14 +55,42 @@ impl Allowance {
     }
 }
 
+/// The principal, address, action and target of an event, and its details.
+type Identity = ([String; 4], Vec<(String, String)>);
+
+/// The events of one class in the current period.
+struct Seen {
+    period: Duration,
+    started_at: Instant,
+    events: BTreeSet<Identity>,
+}
+
+impl Seen {
+    /// Remembers an event, and returns true if it is the first of its kind in this period.
+    fn is_first(&mut self, event: &AuditEvent, now: Instant) -> bool {
+        if now - self.started_at >= self.period || self.events.len() >= REMEMBERED_MAX {
+            self.events.clear();
+            self.started_at = now;
+        }
+        let key = [
+            &event.principal,
+            &event.address,
+            &event.action,
+            &event.target,
+        ];
+        self.events
+            .insert((key.map(String::clone), event.details.clone()))
+    }
+}
+
 /// The recent events of one node.
 pub(crate) struct Admission {
     /// Failed sign-ins have their own allowance, so that they cannot hide refused staff actions.
     failed_sign_ins: Allowance,
     other_refusals: Allowance,
-    /// The principal, address, action and target of the reads and sign-ins in this period.
-    remembered: BTreeSet<[String; 4]>,
-    period_started_at: Instant,
+    sign_ins: Seen,
+    reads: Seen,
+    denials: Seen,
 }
 
 impl Admission {
@@ -68,17 +99,30 @@ impl Admission {
             tokens: REFUSAL_BURST,
             refilled_at: now,
         };
+        let seen = |period| Seen {
+            period,
+            started_at: now,
+            events: BTreeSet::new(),
+        };
         Self {
             failed_sign_ins: full(),
             other_refusals: full(),
-            remembered: BTreeSet::new(),
-            period_started_at: now,
+            sign_ins: seen(SIGN_IN_PERIOD),
+            reads: seen(POLLING_PERIOD),
+            denials: seen(POLLING_PERIOD),
         }
     }
 
     pub(crate) fn admit(&mut self, event: &AuditEvent, now: Instant) -> Verdict {
         let (service, method) = event.action.split_once('.').unwrap_or_default();
         if is_refusal(event) {
+            // The role is checked before the request is read, so such an event has no target.
+            let is_for_role = event.refusal == Some(ErrorReason::PermissionDenied)
+                && event.target.is_empty()
+                && event.details.is_empty();
+            if is_for_role && !self.denials.is_first(event, now) {
+                return Verdict::Repeat;
+            }
             let allowance = match service {
                 SIGN_IN_SERVICE => &mut self.failed_sign_ins,
                 _ => &mut self.other_refusals,
@@ -88,24 +132,15 @@ impl Admission {
                 false => Verdict::Suppress,
             };
         }
-        let is_read = ["Get", "List", "Explain"]
+        let is_read = ["Get", "List", "Explain", "Search"]
             .iter()
             .any(|verb| method.starts_with(verb));
-        if !is_read && service != SIGN_IN_SERVICE {
-            return Verdict::Record;
-        }
-        if now - self.period_started_at >= REPEAT_PERIOD || self.remembered.len() >= REMEMBERED_MAX
-        {
-            self.remembered.clear();
-            self.period_started_at = now;
-        }
-        let key = [
-            &event.principal,
-            &event.address,
-            &event.action,
-            &event.target,
-        ];
-        match self.remembered.insert(key.map(String::clone)) {
+        let seen = match service {
+            SIGN_IN_SERVICE => &mut self.sign_ins,
+            _ if is_read => &mut self.reads,
+            _ => return Verdict::Record,
+        };
+        match seen.is_first(event, now) {
             true => Verdict::Record,
             false => Verdict::Repeat,
         }

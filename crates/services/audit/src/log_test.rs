@@ -12,7 +12,7 @@ use service_kit::{ServiceContext, Transaction};
 use telemetry::metrics::Registry;
 use tokio::time::sleep;
 
-use crate::admission::REFUSAL_BURST;
+use crate::admission::{POLLING_PERIOD, REFUSAL_BURST};
 use crate::buffer::FILE;
 use crate::entry::EntryFactory;
 use crate::list::list;
@@ -157,6 +157,23 @@ async fn repeated_read_is_recorded_once_and_repeated_change_every_time() {
     }
     sleep(FLUSHED).await;
     assert_eq!(sorted_targets(&context).await, ["fra", "fra", "read"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn polled_search_and_polled_forbidden_call_are_recorded_once_per_period() {
+    let (context, _stores) = node().await;
+    let (log, _running) = start(&context).await;
+    let search = event(0, "SupervisorService.SearchArchive", "");
+    let denied = AuditEvent {
+        refusal: Some(ErrorReason::PermissionDenied),
+        ..search.clone()
+    };
+    for expected in [2, 2, 2, 4] {
+        log.record(search.clone()).await;
+        log.record(denied.clone()).await;
+        sleep(POLLING_PERIOD * 2 / 5).await;
+        assert_eq!(entries(&context, with_action("")).await.len(), expected);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -40,7 +40,9 @@ async fn reauthenticate(
     let attempt = auth
         .throttle
         .admit(&user.value.name, &call.client_address)?;
-    let matches = auth.password_matches(Some(&user.value), given).await;
+    let matches = auth
+        .password_matches(Some(&user.value), given, &attempt)
+        .await;
     if matches == Ok(false) {
         // The caller's token is valid, so the refusal is not `UNAUTHENTICATED`.
         return Err(field_invalid(field, "is not your current password"));

@@ -1,16 +1,20 @@
 //! Runs the service on in-memory stores, for tests.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use config::Config;
+use parking_lot::Mutex;
 use platform::memory::ManualClock;
 use ports::Authenticator;
 use proto_api::rpc::{Rpc, decode_response};
-use proto_api::v1::{ErrorReason, Refusal, Role};
+use proto_api::v1::{
+    ErrorReason, GetRoutingConfigRequest, GetRoutingConfigResponse, Refusal, Role,
+};
 use proto_internal::raft::v1::ForwardCall;
-use requests::methods::Dispatch;
-use service_kit::testing::{MemoryAuditLog, MemoryStore, admin_call};
-use service_kit::{Registry, ServiceContext};
+use requests::methods::{Dispatch, Handlers};
+use service_kit::testing::{MemoryAuditLog, MemoryStore, admin_call, serve_api};
+use service_kit::{Dispatcher, Registry, ServiceContext};
 
 use crate::{AuthDeps, v1};
 
@@ -22,7 +26,19 @@ pub(crate) struct Node {
     pub(crate) clock: Arc<ManualClock>,
     pub(crate) audit: Arc<MemoryAuditLog>,
     pub(crate) authenticator: Arc<dyn Authenticator>,
+    pub(crate) is_leaving: Arc<AtomicBool>,
+    pub(crate) routing: Routing,
     registry: Registry,
+    _api: Arc<dyn Dispatcher>,
+}
+
+/// The active routing configuration. At first, there is none.
+type Routing = Arc<Mutex<GetRoutingConfigResponse>>;
+
+fn declare_routing(handlers: &mut Handlers<Routing>) {
+    handlers.add::<GetRoutingConfigRequest>(|routing, _, _| {
+        Box::pin(std::future::ready(Ok(routing.lock().clone())))
+    });
 }
 
 impl Node {
@@ -35,8 +51,12 @@ impl Node {
         };
         let (context, memory) = service_kit::testing::context(env, Config::default());
         let (mut registry, audit) = (Registry::default(), Arc::new(MemoryAuditLog::default()));
+        let (routing, is_leaving) = (Routing::default(), Arc::new(AtomicBool::new(false)));
+        let api = serve_api(&context, Handlers::new(&[declare_routing]), routing.clone());
+        let flag = is_leaving.clone();
         let deps = AuthDeps {
             audit: audit.clone(),
+            is_staying: Arc::new(move || !flag.load(Ordering::Relaxed)),
             dev_credentials,
         };
         let authenticator = crate::register(&context, &mut registry, deps)
@@ -48,7 +68,10 @@ impl Node {
             clock,
             audit,
             authenticator,
+            is_leaving,
+            routing,
             registry,
+            _api: api,
         }
     }
 

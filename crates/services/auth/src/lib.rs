@@ -37,10 +37,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ports::{AuditEvent, AuditLog};
-use proto_api::v1::Refusal;
+use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{RefusalExt as _, refusal};
+use requests::limits::RETRY_QUORUM_MS;
 use requests::methods::Handlers;
-use service_kit::{CONTROL_GROUP, Entity, Order, Page, Registry, Scan, ServiceContext, Stored};
+use service_kit::{
+    CONTROL_GROUP, Entity, Order, Page, Registry, Scan, ServiceContext, Snapshot, Stored,
+};
 use tokio::sync::watch;
 
 pub use api_keys::SCOPES;
@@ -75,6 +79,8 @@ pub struct AuthDeps {
     /// True to accept [`DEV_TOKEN`], as a token and as the password of sample users. No
     /// configuration key sets this.
     pub dev_credentials: bool,
+    /// Returns true if this node is a member of the cluster and is not being removed.
+    pub is_staying: Arc<dyn Fn() -> bool + Send + Sync>,
 }
 
 /// The service's state on one node.
@@ -162,8 +168,18 @@ impl Auth {
     async fn get_available<E: Entity>(&self, id: &str) -> Result<Option<Stored<E>>, Refusal> {
         match tokio::time::timeout(LEADER_WAIT, self.get(id)).await {
             Ok(Ok(found)) => Ok(found),
-            _ => self.context.store.local_control().get(id),
+            _ => self.fallback_replica()?.get(id),
         }
+    }
+
+    /// Returns the replica that a sign-in reads if the control leader does not respond. A node that
+    /// is being removed has none, because it is not told when its replica stops receiving changes.
+    fn fallback_replica(&self) -> Result<Snapshot, Refusal> {
+        if (self.deps.is_staying)() {
+            return Ok(self.context.store.local_control());
+        }
+        let message = "this node is leaving the cluster and cannot reach it; use another node";
+        Err(refusal(ErrorReason::QuorumLost, message).retry(RETRY_QUORUM_MS))
     }
 
     /// Reads and decrypts a sealed value like [`Self::get_available`].

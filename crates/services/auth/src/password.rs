@@ -22,6 +22,8 @@ const SALT_BYTES: usize = 16;
 const HASH_BYTES: usize = 32;
 /// Maximum number of waiting hashes. At about 30 ms each, the last one waits two seconds.
 const WAITING_MAX: usize = 64;
+/// Maximum number of further waiting hashes, for users at an address where they have signed in.
+const RESERVED_MAX: usize = 16;
 /// The minimum length of a password (NIST SP 800-63B).
 const CHARS_MIN: usize = 8;
 /// The maximum length of a password.
@@ -31,6 +33,7 @@ pub(crate) const BYTES_MAX: usize = 1024;
 pub(crate) struct Hasher {
     env: Env,
     waiting: Semaphore,
+    reserved: Semaphore,
     running: Arc<Semaphore>,
 }
 
@@ -39,6 +42,7 @@ impl Hasher {
         Self {
             env: env.clone(),
             waiting: Semaphore::new(WAITING_MAX),
+            reserved: Semaphore::new(RESERVED_MAX),
             running: Arc::new(Semaphore::new(1)),
         }
     }
@@ -57,19 +61,21 @@ impl Hasher {
             ));
         }
         let mut hashed = self.new_parameters();
-        hashed.hash = self.compute(password, hashed.clone()).await?.into();
+        hashed.hash = self.compute(password, hashed.clone(), false).await?.into();
         Ok(hashed)
     }
 
     /// Returns true if `password` matches. Without a stored hash, it does the same work and returns
-    /// false, so that the response time does not reveal which users exist.
+    /// false, so that the response time does not reveal which users exist. A client that
+    /// `is_known` may take a reserved place in the queue, so a flood of guesses cannot keep it out.
     pub(crate) async fn verify(
         &self,
         password: &str,
         stored: Option<&PasswordHash>,
+        is_known: bool,
     ) -> Result<bool, Refusal> {
         let parameters = stored.cloned().unwrap_or_else(|| self.new_parameters());
-        let hash = self.compute(password, parameters).await?;
+        let hash = self.compute(password, parameters, is_known).await?;
         Ok(stored.is_some_and(|stored| secrets_match(&stored.hash, hash)))
     }
 
@@ -84,9 +90,18 @@ impl Hasher {
         }
     }
 
-    async fn compute(&self, password: &str, parameters: PasswordHash) -> Result<Vec<u8>, Refusal> {
+    async fn compute(
+        &self,
+        password: &str,
+        parameters: PasswordHash,
+        is_known: bool,
+    ) -> Result<Vec<u8>, Refusal> {
         let busy = || exhausted("password checks in progress", WAITING_MAX);
-        let _waiting = self.waiting.try_acquire().map_err(|_| busy())?;
+        let _waiting = match self.waiting.try_acquire() {
+            Err(_) if is_known => self.reserved.try_acquire(),
+            ordinary => ordinary,
+        }
+        .map_err(|_| busy())?;
         let running = self
             .running
             .clone()
@@ -108,5 +123,18 @@ impl Hasher {
         };
         let hash = self.env.compute.run(job).await;
         hash.map_err(|error| internal(format!("cannot hash a password: {error}")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn full_queue_still_admits_a_known_client() {
+        let hasher = Hasher::new(&platform::memory::env(1));
+        let _flood = hasher.waiting.try_acquire_many(WAITING_MAX as u32).unwrap();
+        assert!(hasher.verify("guess", None, false).await.is_err());
+        assert_eq!(hasher.verify("guess", None, true).await, Ok(false));
     }
 }

@@ -13,6 +13,7 @@ use requests::validate;
 use service_kit::{CONTROL_GROUP, Stored, Transaction};
 
 use crate::store::{EndedSession, User};
+use crate::throttle::Attempt;
 use crate::tokens::{Claims, Session, Subject};
 use crate::{Auth, DEV_TOKEN, jwt, password, samples, totp, v1};
 
@@ -43,13 +44,20 @@ async fn sign_in(
         samples::create(auth).await?;
     }
     let attempt = auth.throttle.admit(&request.name, &call.client_address)?;
-    let user = auth.get_available::<User>(&request.name).await?;
+    let user = match auth.get_available::<User>(&request.name).await {
+        Ok(user) => user,
+        Err(refused) => {
+            auth.throttle
+                .settle(attempt, &Err::<(), _>(refused.clone()));
+            return Err(refused);
+        }
+    };
     let known_name = if user.is_some() {
         request.name.as_str()
     } else {
         ""
     };
-    let result = check_credentials(auth, user, request).await;
+    let result = check_credentials(auth, user, request, &attempt).await;
     auth.throttle.settle(attempt, &result);
     let refused = result.as_ref().err();
     // An attempt that the node was too busy to check is not charged, so it is not recorded either.
@@ -68,10 +76,15 @@ async fn check_credentials(
     auth: &Auth,
     user: Option<Stored<User>>,
     request: &v1::SignInRequest,
+    attempt: &Attempt,
 ) -> Result<Stored<User>, Refusal> {
     let wrong = || unauthenticated("the user name, password or code is wrong");
     let matches = auth
-        .password_matches(user.as_ref().map(|user| &user.value), &request.password)
+        .password_matches(
+            user.as_ref().map(|user| &user.value),
+            &request.password,
+            attempt,
+        )
         .await?;
     let user = user
         .filter(|user| matches && !user.value.disabled)
@@ -128,12 +141,13 @@ impl Auth {
         &self,
         user: Option<&User>,
         password: &str,
+        attempt: &Attempt,
     ) -> Result<bool, Refusal> {
         if self.deps.dev_credentials && user.is_some_and(|user| user.sample) {
             return Ok(password == DEV_TOKEN);
         }
         let stored = user.and_then(|user| user.password.as_ref());
-        self.hasher.verify(password, stored).await
+        self.hasher.verify(password, stored, attempt.is_known).await
     }
 
     /// Issues a token for a user who has proved their identity.

@@ -155,7 +155,7 @@ async fn admit(
             .await
         {
             Ok(Ok(read)) => read,
-            _ => store.local_control().find(&key)?,
+            _ => auth.fallback_replica()?.find(&key)?,
         };
         let new_user = || User {
             name: user_name(identity),

@@ -56,6 +56,8 @@ struct State {
 
 /// A charged attempt. Dropping it counts it as a failure.
 pub(crate) struct Attempt {
+    /// True if the user has signed in from this address before.
+    pub(crate) is_known: bool,
     pair: u64,
     buckets: Vec<(Limit, Slot)>,
 }
@@ -77,7 +79,8 @@ impl SignInThrottle {
             (PER_ADDRESS, self.hash(&network) as Slot),
         ];
         let (now, mut state) = (Instant::now(), self.state.lock());
-        if state.known_pairs.get(&(pair as Slot)) != Some(&pair) {
+        let is_known = state.known_pairs.get(&(pair as Slot)) == Some(&pair);
+        if !is_known {
             buckets.push((PER_USER, self.hash(user) as Slot));
         }
         let waits = buckets.iter().filter_map(|bucket| {
@@ -94,7 +97,11 @@ impl SignInThrottle {
             let empty_at = state.empty_at.entry(*bucket).or_insert(now);
             *empty_at = now.max(*empty_at) + bucket.0.interval;
         }
-        Ok(Attempt { pair, buckets })
+        Ok(Attempt {
+            is_known,
+            pair,
+            buckets,
+        })
     }
 
     /// Refunds an attempt, unless its `result` says that a credential was wrong.
@@ -164,7 +171,7 @@ mod tests {
         }
         let guesses = (0..9).map(|host| exhaust(&throttle, "ann", &format!("198.51.100.{host}")));
         assert_eq!(guesses.sum::<usize>(), 30);
-        assert!(throttle.admit("ann", "192.0.2.1").is_ok());
+        assert!(throttle.admit("ann", "192.0.2.1").unwrap().is_known);
     }
 
     #[tokio::test(start_paused = true)]

@@ -2,11 +2,14 @@
 //!
 //! Invariant: no admin's change leaves the cluster without an enabled admin.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
+use proto_api::v1::{ErrorReason, GetRoutingConfigRequest, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{already_exists, field_invalid, not_found, refusal, unauthenticated};
+use requests::errors::{
+    already_exists, field_invalid, internal, not_found, refusal, unauthenticated,
+};
 use requests::methods::Handlers;
 use requests::validate;
 use service_kit::{CONTROL_GROUP, Entity, Scan, SealedValue, Transaction};
@@ -35,7 +38,8 @@ impl Entity for User {
     }
 
     fn unique_keys(&self) -> Vec<String> {
-        Vec::from_iter((!self.sso_identity.is_empty()).then(|| self.sso_identity.clone()))
+        let identity = (!self.sso_identity.is_empty()).then(|| self.sso_identity.clone());
+        identity.into_iter().chain([name_key(&self.name)]).collect()
     }
 }
 
@@ -45,6 +49,11 @@ impl Entity for SetupDone {
     fn id(&self) -> String {
         SETUP_ID.to_owned()
     }
+}
+
+/// Returns the index key that names share if they differ only by case.
+fn name_key(name: &str) -> String {
+    format!("name/{}", name.to_ascii_lowercase())
 }
 
 /// Returns the index key of the users who work as `agent`.
@@ -193,6 +202,38 @@ pub(crate) fn declare(handlers: &mut Handlers<Arc<Auth>>) {
     });
 }
 
+/// Refuses a supervisor's sites and queues unless the routing configuration has them. Before the
+/// first configuration, any name is accepted.
+async fn check_limits(
+    auth: &Auth,
+    role: Role,
+    [sites, queues]: [&[String]; 2],
+) -> Result<(), Refusal> {
+    if role != Role::Supervisor || (sites.is_empty() && queues.is_empty()) {
+        return Ok(());
+    }
+    let request = GetRoutingConfigRequest::default();
+    let active = auth.context.api.call_as_system(&request).await?;
+    if active.version == 0 {
+        return Ok(());
+    }
+    let config = codec::routing_toml::parse_unchecked(&active.toml)
+        .map_err(|_| internal("the routing configuration cannot be parsed"))?;
+    let known_sites: BTreeSet<&str> = config.sites.keys().map(|id| id.as_str()).collect();
+    let known_queues: BTreeSet<&str> = config.queues.keys().map(|id| id.as_str()).collect();
+    for (field, names, known) in [
+        ("sites", sites, known_sites),
+        ("queues", queues, known_queues),
+    ] {
+        if let Some(name) = names.iter().find(|name| !known.contains(name.as_str())) {
+            validate::name(field, name)?;
+            let problem = format!("has {name}, which is not in the routing configuration");
+            return Err(field_invalid(field, problem));
+        }
+    }
+    Ok(())
+}
+
 /// Validates a new user and hashes their password.
 async fn new_user(auth: &Auth, request: &v1::AddUserRequest) -> Result<User, Refusal> {
     validate_name(&request.name)?;
@@ -209,16 +250,18 @@ async fn new_user(auth: &Auth, request: &v1::AddUserRequest) -> Result<User, Ref
         &request.agent,
         [&request.sites, &request.queues],
     )?;
+    check_limits(auth, request.role(), [&request.sites, &request.queues]).await?;
     if !user.sample {
         user.password = Some(auth.hasher.hash("password", &request.password).await?);
     }
     Ok(user)
 }
 
-/// Returns the transaction that creates a user whose name is free.
+/// Returns the transaction that creates a user whose name is free, ignoring case.
 pub(crate) async fn insert(auth: &Auth, user: &User) -> Result<Transaction, Refusal> {
-    if auth.get::<User>(&user.name).await?.is_some() {
-        return Err(already_exists(User::KIND, &user.name));
+    let (store, key) = (&auth.context.store, name_key(&user.name));
+    if let Some(existing) = store.find::<User>(CONTROL_GROUP, &key).await? {
+        return Err(already_exists(User::KIND, &existing.value.name));
     }
     let mut transaction = Transaction::default();
     user.save(transaction.require_absent::<User>(&user.name));
@@ -387,6 +430,7 @@ async fn set_role(
     request: &v1::SetUserRoleRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetUserRoleResponse, Refusal> {
+    check_limits(auth, request.role(), [&request.sites, &request.queues]).await?;
     let updated = update(
         auth,
         call,

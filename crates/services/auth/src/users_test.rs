@@ -1,9 +1,13 @@
 //! Tests of staff users, sign-in and the second factor.
 
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
 use proto_api::v1::ErrorReason::{
-    AlreadyExists, ClusterForming, FieldInvalid, NotAllowed, SecondFactorRequired, Unauthenticated,
+    AlreadyExists, ClusterForming, FieldInvalid, NotAllowed, QuorumLost, SecondFactorRequired,
+    Unauthenticated,
 };
-use proto_api::v1::Role;
+use proto_api::v1::{GetRoutingConfigResponse, Role};
 
 use crate::fixture_test::{Node, PASSWORD, reason};
 use crate::{setup_token, totp, v1};
@@ -147,6 +151,7 @@ async fn invalid_users_are_refused() {
     node.add_user("ann", Role::Agent).await;
     for (name, role, password, expected) in [
         ("ann", Role::Admin, PASSWORD, AlreadyExists),
+        ("Ann", Role::Agent, PASSWORD, AlreadyExists),
         ("system:dev", Role::Agent, PASSWORD, FieldInvalid),
         ("bob", Role::Integration, PASSWORD, FieldInvalid),
         ("bob", Role::Agent, "dev", FieldInvalid),
@@ -213,6 +218,7 @@ async fn sample_users_work_only_in_dev_mode_even_with_the_same_records() {
     let deps = crate::AuthDeps {
         audit: dev.audit.clone(),
         dev_credentials: false,
+        is_staying: Arc::new(|| true),
     };
     let production = crate::register(&dev.context, &mut Default::default(), deps)
         .await
@@ -225,4 +231,47 @@ async fn sample_users_work_only_in_dev_mode_even_with_the_same_records() {
         reason(production.authenticate("dev")),
         Some(Unauthenticated)
     );
+}
+
+#[tokio::test]
+async fn leaving_node_signs_users_in_only_while_it_reaches_the_leader() {
+    let node = Node::start(1, true).await;
+    node.is_leaving.store(true, Ordering::Relaxed);
+    node.sign_in("admin", "dev", "").await.unwrap();
+    node.memory.groups[0].set_quorum(false);
+    // The client's retries do not count as failed sign-ins.
+    for _ in 0..20 {
+        assert_eq!(
+            reason(node.sign_in("admin", "dev", "").await),
+            Some(QuorumLost)
+        );
+    }
+}
+
+#[tokio::test]
+async fn supervisor_limits_must_be_in_the_routing_configuration_once_there_is_one() {
+    let node = Node::start(1, true).await;
+    let add = |name: &str| v1::AddUserRequest {
+        name: name.into(),
+        role: Role::Supervisor.into(),
+        password: "dev".into(),
+        sites: vec!["mars".into()],
+        ..Default::default()
+    };
+    node.call(add("mia")).await.unwrap();
+    *node.routing.lock() = GetRoutingConfigResponse {
+        version: 1,
+        toml: codec::routing_toml::SAMPLE.into(),
+    };
+    assert_eq!(reason(node.call(add("max")).await), Some(FieldInvalid));
+    for (queue, expected) in [("account-en", None), ("acount-en", Some(FieldInvalid))] {
+        let limit = v1::SetUserRoleRequest {
+            name: "mia".into(),
+            role: Role::Supervisor.into(),
+            sites: vec!["fra".into()],
+            queues: vec![queue.into()],
+            ..Default::default()
+        };
+        assert_eq!(reason(node.call(limit).await), expected, "{queue}");
+    }
 }

@@ -1,4 +1,4 @@
-//! Tests of join tokens, key rotation and TLS between nodes.
+//! Tests of join tokens, key rotation, TLS between nodes and the API certificate from the cluster's CA.
 
 use std::io;
 use std::net::SocketAddr;
@@ -6,16 +6,23 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use auth::v1::SetSecretRequest;
 use cluster_keys::v1::{CreateJoinTokenRequest, RotateKeyRequest};
 use config::Config;
 use grpc::raft::v1::forward_service_client::ForwardServiceClient;
+use keyring::Keyring;
 use platform::memory::ManualClock;
-use platform::{BoxConn, Env, Listener, Network, memory};
+use platform::{BoxConn, Env, Listener, Network, WallClock, memory};
 use proto_internal::raft::v1::DiscoverRequest;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::time_provider::TimeProvider;
 use server::dev::{DevCluster, DevOptions, config};
 use server::run;
+use service_kit::{CONTROL_GROUP, SealedValue};
 use tls::GuestTls;
 use tokio::time::{interval, timeout};
+use tokio_rustls::TlsConnector;
 
 use crate::conversations::{WAIT, client_of, formed_with};
 use crate::recover::start_and_wait_ready;
@@ -142,4 +149,82 @@ async fn rotation_invalidates_join_tokens_and_reaches_a_node_that_was_down() {
     assert_refused(&env, newcomer(&dev, "sha-n2", &old_token), "key rotation").await;
     returned.kill().await;
     dev.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn rotation_encrypts_secrets_with_the_new_key() {
+    let env = memory::env(4);
+    let dev = formed_with(&env, options()).await;
+    let client = client_of(&env, &dev.api_addresses()[..1]);
+    let set = SetSecretRequest {
+        name: "smtp".to_owned(),
+        value: "hunter2".to_owned(),
+        ..SetSecretRequest::default()
+    };
+    client.call(set).await.unwrap();
+    let request_id = client.request_id();
+    let rotated = client.call(RotateKeyRequest { request_id }).await.unwrap();
+    for node in dev.nodes() {
+        let services = node.service_context();
+        let read = services
+            .store
+            .get::<SealedValue>(CONTROL_GROUP, "secret/smtp");
+        let sealed = read.await.unwrap().unwrap().value;
+        assert_eq!(Keyring::sealed_by(&sealed.ciphertext), Some(rotated.key_id));
+        assert_eq!(services.vault.open(&sealed).unwrap(), b"hunter2");
+    }
+    dev.shutdown().await;
+}
+
+/// Makes a TLS client check certificates against the test's clock.
+#[derive(Debug)]
+struct FixedTime(u64);
+
+impl TimeProvider for FixedTime {
+    fn current_time(&self) -> Option<UnixTime> {
+        Some(UnixTime::since_unix_epoch(Duration::from_millis(self.0)))
+    }
+}
+
+/// Completes a TLS handshake as a client that trusts only the first node's CA.
+async fn handshake(env: &Env, address: SocketAddr, wall_ms: u64) -> io::Result<()> {
+    let pem = env
+        .disk
+        .read(Path::new("/cluster/sha/ca.pem"), 1 << 16)
+        .await?;
+    let mut roots = rustls::RootCertStore::empty();
+    roots
+        .add(CertificateDer::from_pem_slice(&pem).unwrap())
+        .unwrap();
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let client = rustls::ClientConfig::builder_with_details(provider, Arc::new(FixedTime(wall_ms)))
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    let connection = env.network.dial(&address.to_string()).await?;
+    let connector = TlsConnector::from(Arc::new(client));
+    let host = "localhost".try_into().unwrap();
+    connector.connect(host, connection).await.map(drop)
+}
+
+#[tokio::test(start_paused = true)]
+async fn api_certificate_is_renewed_before_it_expires() {
+    const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+    let clock = ManualClock::default();
+    let (env, dev) = cluster_with_clock(5, &clock).await;
+    dev.shutdown().await;
+    let mut config = config(&options(), 0);
+    config.tls.api = "cluster".to_owned();
+    config.tls.certificate_days = 10;
+    let node = run(config, env.clone()).await.unwrap();
+    let (address, later_ms) = (node.addresses().api, clock.now_ms() + 12 * DAY_MS);
+    handshake(&env, address, clock.now_ms()).await.unwrap();
+    handshake(&env, address, later_ms).await.unwrap_err();
+
+    clock.advance_ms(6 * DAY_MS);
+    // The node checks its certificate once a minute.
+    tokio::time::sleep(Duration::from_secs(65)).await;
+    handshake(&env, address, later_ms).await.unwrap();
+    node.kill().await;
 }

@@ -2,7 +2,7 @@
 
 use auth::v1::CreateVisitorTokenRequest;
 use client::api::{ErrorReason, GetStatusResponse, OpenRequest, PauseQueueRequest, SiteState};
-use client::{CallError, Client, ConversationEvent};
+use client::{CallError, CallErrorKind, Client, ConversationEvent};
 use platform::{Env, memory};
 use tokio::time::{sleep, timeout};
 
@@ -14,11 +14,15 @@ use crate::dev_cluster::status_until;
 use crate::isolated_site::{formed, restart_nodes, send_expecting_spool};
 use crate::sites::site_state;
 
-/// Returns a client for a new anonymous visitor.
+/// Returns a client for a new anonymous visitor of the website.
 async fn visitor(env: &Env, addresses: &[String]) -> Client {
+    visitor_on(env, addresses, "web-us").await
+}
+
+async fn visitor_on(env: &Env, addresses: &[String], account: &str) -> Client {
     let anonymous = anonymous_client_of(env, addresses);
     let request = CreateVisitorTokenRequest {
-        account: "web-us".to_owned(),
+        account: account.to_owned(),
         ..CreateVisitorTokenRequest::default()
     };
     let token = anonymous.call(request).await.unwrap().token;
@@ -80,6 +84,23 @@ async fn visitor_reaches_only_their_own_conversation_and_learns_no_queue_name() 
     evicted(&dev, &id).await;
     assert_not_found(&eve, &id).await;
     assert_eq!(texts(&ann, &id).await, ["hello", "bye"]);
+    dev.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn anonymous_visitor_opens_conversations_only_on_web_and_app_accounts() {
+    let env = memory::env(133);
+    let dev = formed_with(&env, slow_heartbeat_options()).await;
+    let addresses = dev.api_addresses();
+    let in_app = visitor_on(&env, &addresses, "app-us").await;
+    open(&in_app).await.unwrap();
+    for account in ["mail-us", "phone-us"] {
+        let visitor = visitor_on(&env, &addresses, account).await;
+        let refused = open(&visitor).await.unwrap_err();
+        assert_eq!(refused.reason, ErrorReason::PermissionDenied, "{account}");
+    }
+    let lost = visitor_on(&env, &addresses, "unknown").await;
+    assert_eq!(open(&lost).await.unwrap_err().kind, CallErrorKind::Refused);
     dev.shutdown().await;
 }
 

@@ -1,4 +1,5 @@
 //! Records the calls to RPCs whose `access` option asks for an audit, and names the actor in them.
+//! Also records reads of other people's conversations, and calls that the caller's role forbids.
 //!
 //! An entry takes its target and details only from the fields listed here, so a new request field
 //! never reaches the audit log by accident.
@@ -7,14 +8,22 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use futures::FutureExt as _;
-use ports::{AuditEvent, AuditLog, CallResult};
+use ports::{AuditEvent, AuditLog, CallResult, Caller};
 use prost_reflect::{DescriptorPool, DynamicMessage, Kind, MessageDescriptor, Value};
 use proto_api::rpc::Schema;
 use proto_api::v1::{AuditMode, ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{internal, message_malformed};
+use requests::{CONTROL_GROUP, validate};
 use types::ids::NAME_BYTES_MAX;
 
+/// The reads that are recorded when they succeed for a user or an API key. A cell's leader records
+/// the other reads, because only it knows who handles a conversation.
+const RECORDED_READS: &[&str] = &[
+    "/antiphon.api.v1.ConversationService/GetTranscript",
+    "/antiphon.api.v1.SupervisorService/ListConversations",
+    "/antiphon.api.v1.SupervisorService/SearchArchive",
+];
 /// The request fields that name who acts. The server sets them.
 const ACTOR_FIELDS: &[&str] = &["requested_by", "supervisor"];
 /// The fields that identify an object. The first one that is set is the entry's target.
@@ -28,7 +37,10 @@ const TARGET_FIELDS: &[&str] = &[
     "node",
     "site",
     "cell",
+    URL_FIELD,
 ];
+/// The field of which only the origin is recorded, because the rest of a URL can hold a secret.
+const URL_FIELD: &str = "url";
 /// The other fields that are recorded.
 const DETAIL_FIELDS: &[&str] = &[
     "disabled",
@@ -66,6 +78,7 @@ const NESTED_FIELDS: &[&str] = &["assign", "reply", "status", "target", "user"];
 const LIST_ITEMS_MAX: usize = 32;
 
 struct AuditedRpc {
+    /// Unspecified for [`RECORDED_READS`].
     mode: AuditMode,
     schema: &'static Schema,
     /// The schema's descriptors, which are decoded on first use.
@@ -90,19 +103,34 @@ pub struct CallAudit {
 }
 
 impl CallAudit {
-    /// Audits the RPCs of `schemas` that have an audit mode.
+    /// Audits the RPCs of `schemas` that have an audit mode, and the reads of conversations.
     pub fn new(log: Arc<dyn AuditLog>, schemas: impl IntoIterator<Item = &'static Schema>) -> Self {
         let mut rpcs = BTreeMap::new();
         for schema in schemas {
             let pool = Arc::new(OnceLock::new());
             for rpc in schema.rpcs {
                 let (mode, pool) = (rpc.audit, pool.clone());
-                if mode != AuditMode::Unspecified {
+                if mode != AuditMode::Unspecified || RECORDED_READS.contains(&rpc.path) {
                     rpcs.insert(rpc.path, AuditedRpc { mode, schema, pool });
                 }
             }
         }
         Self { log, rpcs }
+    }
+
+    /// Records that a user's role or an API key's scopes do not allow the RPC at `path`.
+    pub(crate) fn record_denial(&self, path: &str, caller: &Caller) {
+        let Some(principal) = caller.principal.as_ref().filter(|it| is_accountable(it)) else {
+            return;
+        };
+        let event = AuditEvent {
+            principal: principal.label(),
+            address: caller.address.map(|ip| ip.to_string()).unwrap_or_default(),
+            action: AuditEvent::action_of(path),
+            refusal: Some(ErrorReason::PermissionDenied),
+            ..AuditEvent::default()
+        };
+        self.log.record(event).now_or_never();
     }
 
     /// Starts to audit a call, and sets the actor in its request. Returns `None` if the RPC is not
@@ -114,6 +142,10 @@ impl CallAudit {
         let Some(rpc) = self.rpcs.get(call.method.as_str()) else {
             return Ok(None);
         };
+        let is_read = rpc.mode == AuditMode::Unspecified;
+        if is_read && !call.principal.as_deref().is_some_and(is_accountable) {
+            return Ok(None);
+        }
         let request_type = rpc.request_type(&call.method);
         let request_type = request_type.ok_or_else(|| internal("the RPC has no descriptor"))?;
         let request = DynamicMessage::decode(request_type.clone(), call.payload.clone())
@@ -132,8 +164,13 @@ impl CallAudit {
         collect(&request, true, &mut details);
         let position = |field: &&str| details.iter().position(|(name, _)| name == field);
         let target = TARGET_FIELDS.iter().find_map(position);
+        // Reads of transcripts grow with the traffic, so each cell stores its own.
+        let read = details
+            .iter()
+            .find(|(name, _)| is_read && name == "conversation_id");
+        let read = read.and_then(|(_, id)| validate::conversation(id).ok());
         let event = AuditEvent {
-            group: 0,
+            group: read.map_or(CONTROL_GROUP, |id| id.cell.0),
             principal: principal.map_or_else(|| Principal::default().label(), Principal::label),
             address: call.client_address.clone(),
             action: AuditEvent::action_of(&call.method),
@@ -147,6 +184,12 @@ impl CallAudit {
             event: Some(event),
         }))
     }
+}
+
+/// Returns true for a user or an API key, and false for a customer or a service of this node.
+fn is_accountable(principal: &Principal) -> bool {
+    let is_service = principal.name == "system" && principal.credential_id.is_empty();
+    !is_service && !matches!(principal.role(), Role::Customer | Role::Unspecified)
 }
 
 /// Returns the name under which a caller appears in transcripts, routing decisions and the status.
@@ -166,6 +209,10 @@ fn collect(message: &DynamicMessage, is_request: bool, details: &mut Vec<(String
         match value {
             Value::Message(inner) if is_request && NESTED_FIELDS.contains(&name) => {
                 collect(inner, false, details);
+            }
+            Value::String(address) if name == URL_FIELD => {
+                let origin = url::Url::parse(address).map(|url| url.origin().ascii_serialization());
+                details.extend(origin.ok().map(|origin| (name.to_owned(), origin)));
             }
             _ if TARGET_FIELDS.contains(&name) || DETAIL_FIELDS.contains(&name) => {
                 details.extend(text(&field.kind(), value).map(|text| (name.to_owned(), text)));
@@ -218,6 +265,7 @@ impl AuditedCall<'_> {
         };
         event.refusal = result.as_ref().err().map(Refusal::reason);
         let is_recorded = match result {
+            _ if self.mode == AuditMode::Unspecified => result.is_ok(),
             Err(refused) if refused.reason() != ErrorReason::OutcomeUnknown => {
                 refused.retry_after_ms == 0
             }
@@ -313,6 +361,45 @@ mod tests {
         let (edge, _fake) = edge();
         let refused = call(&edge, GetStatusRequest {}).await.unwrap_err();
         assert_eq!(refused.reason(), ErrorReason::PermissionDenied);
+    }
+
+    #[tokio::test]
+    async fn reads_are_recorded_for_users_and_keys_but_not_for_customers_or_services() {
+        let (edge, fake) = edge();
+        let transcript = GetTranscriptRequest {
+            conversation_id: "c1-7".into(),
+            ..Default::default()
+        };
+        let search = SearchArchiveRequest {
+            customer: "zoe@example.com".into(),
+            ..Default::default()
+        };
+        let list = ListConversationsRequest::default();
+        for (role, name, mut call) in [
+            (Role::Customer, "zoe", ForwardCall::new(&transcript)),
+            (Role::Admin, "system", ForwardCall::new(&list)),
+            (Role::Integration, "crm", ForwardCall::new(&transcript)),
+            (Role::Supervisor, "mia", ForwardCall::new(&search)),
+            (Role::Admin, "ada", ForwardCall::new(&list)),
+        ] {
+            call.principal = Some(Box::new(Principal {
+                role: role.into(),
+                name: name.into(),
+                ..Principal::default()
+            }));
+            if let Some(audited) = edge.audit().begin(&mut call).unwrap() {
+                audited.finish(&Ok(Bytes::new())).await;
+            }
+        }
+        let audited = fake.audited.lock().unwrap();
+        let facts = |it: &AuditEvent| format!("{} {} {}", it.group, it.principal, it.action);
+        let expected = [
+            "1 key:crm ConversationService.GetTranscript",
+            "0 user:mia SupervisorService.SearchArchive",
+            "0 user:ada SupervisorService.ListConversations",
+        ];
+        assert_eq!(audited.iter().map(facts).collect::<Vec<_>>(), expected);
+        assert!(!format!("{audited:?}").contains("zoe"));
     }
 
     #[test]

@@ -70,7 +70,7 @@ impl Edge {
 
     /// Dispatches a call, and records it in the audit log if its RPC asks for that.
     async fn dispatch_audited(&self, method: &Method, mut call: ForwardCall) -> CallResult {
-        let audited = self.0.audit.begin(&mut call)?;
+        let audited = self.audit().begin(&mut call)?;
         let result = self.dispatch(method, call, audited.as_ref()).await;
         if let Some(audited) = audited {
             audited.finish(&result).await;

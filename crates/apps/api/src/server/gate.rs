@@ -163,6 +163,9 @@ impl Gate {
         });
         caller.principal = Some(principal);
         self.charge(caller)?;
+        if denied.is_some() {
+            self.edge.audit().record_denial(rpc.path, caller);
+        }
         denied.map_or(Ok(credential), Err)
     }
 

@@ -52,6 +52,7 @@ fn principal(role: Role) -> Principal {
 
 struct TestNode {
     edge: Edge,
+    deps: Arc<fake::FakeDeps>,
     routes: Routes,
     token: Arc<OneToken>,
 }
@@ -59,7 +60,7 @@ struct TestNode {
 impl TestNode {
     /// Starts a node that allows bursts of four requests per address and six per user.
     async fn start(principal: Principal) -> Self {
-        let (edge, _fake) = fake::edge();
+        let (edge, deps) = fake::edge();
         let token = Arc::new(OneToken {
             result: Mutex::new(Ok(principal)),
             changes: watch::Sender::new(0),
@@ -78,6 +79,7 @@ impl TestNode {
         let routes = crate::routes(&edge, &methods, &health, &[], access).unwrap();
         Self {
             edge,
+            deps,
             routes,
             token,
         }
@@ -137,6 +139,24 @@ async fn role_that_the_rule_does_not_name_is_refused() {
         let node = TestNode::start(principal(role)).await;
         let outcome = node.call(GET_STATUS, "Bearer secret").await;
         assert_eq!(outcome, "PERMISSION_DENIED", "{role:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn refusal_for_the_role_is_recorded_unless_the_caller_is_a_customer() {
+    for (role, expected) in [
+        (Role::Agent, &["user:ada ClusterService.GetStatus"][..]),
+        (Role::Integration, &["key:ada ClusterService.GetStatus"][..]),
+        (Role::Customer, &[][..]),
+    ] {
+        let node = TestNode::start(principal(role)).await;
+        node.call(GET_STATUS, "Bearer secret").await;
+        let audited = node.deps.audited.lock().unwrap();
+        let denied = audited
+            .iter()
+            .filter(|it| it.refusal == Some(ErrorReason::PermissionDenied));
+        let facts = denied.map(|it| format!("{} {}", it.principal, it.action));
+        assert_eq!(facts.collect::<Vec<_>>(), expected);
     }
 }
 
