@@ -37,3 +37,12 @@ build() {
 chaos_smoke() {
     "$target/debug/chaos" run "$@" --smoke --antiphon "$target/debug/antiphon" --out "$target/chaos"
 }
+
+install_browser_tools() {
+    require chromium chromium && npm ci --prefix tests/console --ignore-scripts --no-audit --no-fund --silent
+}
+
+# Runs the console's tests whose file names contain one of the arguments, or all of them. Requires `build`.
+browser_tests() {
+    ANTIPHON=$(realpath "$target/debug/antiphon") npm run --prefix tests/console --silent test -- "$@"
+}

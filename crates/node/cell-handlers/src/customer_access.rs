@@ -17,10 +17,12 @@ use types::routing_config::RoutingConfig;
 
 use super::LeaderHandler;
 
-/// The channels on which anonymous visitors may open conversations.
-const ANONYMOUS_CHANNELS: [&str; 2] = ["web", "app"];
+/// Returns true for the channels `web` and `app`, and for their variants, such as `web-sales`.
+fn admits_anonymous(channel: &str) -> bool {
+    matches!(channel.split('-').next(), Some("web" | "app"))
+}
 
-/// Refuses an anonymous visitor unless their account exists and has one of [`ANONYMOUS_CHANNELS`].
+/// Refuses an anonymous visitor unless their account exists and is on a web or app channel.
 /// A cell without a routing configuration opens no conversation for anyone.
 pub(super) fn check_anonymous_open(
     principal: Option<&Principal>,
@@ -32,9 +34,9 @@ pub(super) fn check_anonymous_open(
     };
     let account = AccountId::new(visitor.account.as_str()).ok();
     match account.and_then(|account| config.channel_accounts.get(&account)) {
-        Some(account) if ANONYMOUS_CHANNELS.contains(&account.channel.as_str()) => Ok(()),
+        Some(account) if admits_anonymous(account.channel.as_str()) => Ok(()),
         _ => Err(permission_denied(
-            "an anonymous visitor needs a channel account whose channel is `web` or `app`",
+            "an anonymous visitor needs a channel account whose channel is `web`, `app`, `web-NAME` or `app-NAME`",
         )),
     }
 }
@@ -88,4 +90,15 @@ fn allows(access: CustomerAccess<'_>, conversation: &Conversation) -> bool {
         conversation.account.as_str(),
         conversation.customer.as_str(),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_web_and_app_channels_admit_anonymous_visitors() {
+        assert!(["web", "app", "web-demo"].into_iter().all(admits_anonymous));
+        assert!(!["email", "webinar", "sms-web"].into_iter().any(admits_anonymous));
+    }
 }
