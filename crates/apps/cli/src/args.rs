@@ -14,12 +14,14 @@ mod replay;
 mod routing;
 mod supervisor;
 mod tools;
+mod wallboard;
 mod webhook;
 
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
+pub use self::wallboard::{ThresholdsArgs, WallboardArgs, WallboardCommand};
 pub use agent::{AgentArgs, AgentCommand, AgentMoveArgs, AgentSignOutArgs};
 pub use cli_kit::OutputFormat;
 pub use cluster::{
@@ -124,6 +126,8 @@ pub enum Command {
     Routing(RoutingConfigArgs),
     /// Evaluate the classifier that predicts the intent of customer messages.
     Intents(IntentsArgs),
+    /// Show the key figures and alerts, and set the alert thresholds.
+    Wallboard(WallboardArgs),
     /// List, pause and resume queues.
     Queue(QueueArgs),
     /// Monitor agents and change their status or assignment.
@@ -604,7 +608,7 @@ mod tests {
             .map(clap::Command::get_name)
             .collect();
         let expected = "dev init serve join token key recover login logout whoami context user \
-         api-key secret status verify preflight routing intents queue agent shift \
+         api-key secret status verify preflight routing intents wallboard queue agent shift \
          conversation canned-reply team-chat site node spool layout drill cell replay webhook event config \
          log whatif report audit support-bundle completion man version";
         assert_eq!(names.join(" "), expected);

@@ -17,6 +17,7 @@ const SCHEMAS: &[&Schema] = &[
     &auth::v1::SCHEMA,
     &audit::v1::SCHEMA,
     &webhooks::v1::SCHEMA,
+    &wallboard::v1::SCHEMA,
     &team_chat::v1::SCHEMA,
     &desk::v1::SCHEMA,
     &widget::v1::SCHEMA,

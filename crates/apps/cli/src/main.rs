@@ -51,6 +51,7 @@ mod team_chat;
 mod terminal;
 mod user;
 mod verify;
+mod wallboard;
 mod webhook;
 mod whatif;
 mod wrong_port;
@@ -187,6 +188,7 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
         Command::Replay(args) => replay::run(args, terminal).await,
         Command::CannedReply(args) => canned_reply::run(args).await,
         Command::TeamChat(args) => team_chat::run(args).await,
+        Command::Wallboard(args) => wallboard::run(args).await,
         Command::Webhook(args) => webhook::run(args, terminal).await,
         Command::Event(args) => event::run(args).await,
         Command::Log(args) => log::run(args).await,

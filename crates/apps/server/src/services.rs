@@ -51,6 +51,7 @@ pub(crate) async fn start(
     let staff = auth::staff_directory(context);
     desk::register(context, &mut registry, staff.clone());
     team_chat::register(context, &mut registry, staff);
+    wallboard::register(context, &mut registry);
     Ok(Services {
         methods: registry.methods,
         api: context.api.clone(),

@@ -32,8 +32,8 @@ pub(crate) fn business_event(
             owner: Some(owner),
             ..
         } if before.as_ref() != Some(owner) => {
-            let reported = ("conversation.assigned", vec![("agent", owner.to_string())]);
-            (state.conversation(*conversation)?, reported)
+            let found = state.conversation(*conversation)?;
+            (found, assigned_event(state, found, owner))
         }
         Event::PhaseChanged {
             conversation,
@@ -47,11 +47,12 @@ pub(crate) fn business_event(
             conversation,
             rating,
         } => {
-            let reported = (
-                "conversation.rated",
-                vec![("score", rating.score.to_string())],
-            );
-            (state.conversation(*conversation)?, reported)
+            let found = state.conversation(*conversation)?;
+            let facts = vec![
+                ("score", rating.score.to_string()),
+                ("site", found.site.to_string()),
+            ];
+            (found, ("conversation.rated", facts))
         }
         Event::AgentChanged { agent } => return status_event(state, agent, cause),
         _ => return None,
@@ -71,6 +72,18 @@ fn conversation_facts(conversation: &Conversation) -> [(&'static str, String); 2
         ("queue", conversation.queue.to_string()),
         ("account", conversation.account.to_string()),
     ]
+}
+
+/// Reports who took a conversation, with the sites of the customer and of the agent's profile.
+fn assigned_event(state: &State, found: &Conversation, agent: &AgentId) -> (&'static str, Facts) {
+    let mut facts = vec![
+        ("agent", agent.to_string()),
+        ("site", found.site.to_string()),
+    ];
+    let config = state.routing_config();
+    let profile = config.and_then(|config| config.agents.get(agent));
+    facts.extend(profile.map(|profile| ("agentSite", profile.site.to_string())));
+    ("conversation.assigned", facts)
 }
 
 fn item_event(state: &State, item: &Item) -> Option<(&'static str, Facts)> {

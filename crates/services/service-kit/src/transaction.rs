@@ -1,8 +1,9 @@
 //! Builds a transaction from typed entities.
 
+use proto_api::v1::Refusal;
 use records::{Event, Key, Precondition, Record, Txn};
 
-use crate::entity::{Entity, Stored};
+use crate::entity::{Entity, Snapshot, Stored};
 
 /// A set of writes to one group that commit together or not at all. Each record may be written once.
 #[derive(Debug, Clone, Default)]
@@ -47,6 +48,27 @@ impl Transaction {
         });
         self.is_ordinary |= !E::RESERVED;
         self
+    }
+
+    /// Like [`Self::put`], but replaces an earlier `put` of the same record in this transaction. With
+    /// [`Self::latest`], this lets a worker update one record for several events.
+    pub fn overwrite<E: Entity>(&mut self, entity: &E) -> &mut Self {
+        let key = Key::new(E::KIND, &entity.id());
+        self.txn.puts.retain(|record| record.key != key);
+        self.put(entity)
+    }
+
+    /// Returns the entity that this transaction puts under `id`, or else the one in `records`.
+    ///
+    /// # Errors
+    /// Returns `INTERNAL` if the stored value is corrupt.
+    pub fn latest<E: Entity>(&self, records: &Snapshot, id: &str) -> Result<Option<E>, Refusal> {
+        let key = Key::new(E::KIND, id);
+        let found = match self.txn.puts.iter().find(|record| record.key == key) {
+            Some(record) => Some(Stored::decode(record)?),
+            None => records.get(id)?,
+        };
+        Ok(found.map(|stored| stored.value))
     }
 
     /// Writes an entity that must not exist yet.

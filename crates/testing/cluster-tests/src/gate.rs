@@ -45,6 +45,7 @@ fn all_rpcs() -> impl Iterator<Item = &'static RpcInfo> {
         &proto_api::v1::SCHEMA,
         &auth::v1::SCHEMA,
         &audit::v1::SCHEMA,
+        &wallboard::v1::SCHEMA,
         &webhooks::v1::SCHEMA,
     ];
     schemas.into_iter().flat_map(|schema| schema.rpcs)

@@ -55,4 +55,5 @@ mod trace_export;
 mod upgrade;
 mod verification;
 mod visitors;
+mod wallboard_trend;
 mod webhook_delivery;

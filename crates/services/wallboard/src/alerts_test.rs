@@ -1,0 +1,165 @@
+//! Tests of the alert rule.
+
+use proto_api::v1::{
+    Kpis, Occupancy, QueueStaffing, QueueView, RealtimeStats, RecentStats, ServiceLevel, SiteState,
+    SiteView,
+};
+
+use crate::alerts::alerts;
+use crate::figures::{Reading, board};
+use crate::model;
+use crate::store::v1::{Sample, Tally};
+use crate::v1::{Alert, AlertKind, Figures, NamedFigures, Thresholds};
+
+const NOW_MS: u64 = 600_000;
+
+fn defaults() -> Thresholds {
+    model::thresholds(None).0
+}
+
+fn queue(waiting: u32, longest_wait_ms: u64, ready: u32) -> QueueView {
+    QueueView {
+        queue: "travel".into(),
+        waiting,
+        longest_wait_ms,
+        staffing: Some(QueueStaffing {
+            ready,
+            ..QueueStaffing::default()
+        }),
+        ..QueueView::default()
+    }
+}
+
+fn reading(queues: Vec<QueueView>, sites: Vec<SiteView>, tallies: &[Tally]) -> Reading {
+    let stats = RealtimeStats {
+        queues,
+        sites,
+        ..RealtimeStats::default()
+    };
+    let mut board = board(&stats, tallies);
+    board.wall_ms = NOW_MS;
+    Reading { stats, board }
+}
+
+fn kinds(view: QueueView, limits: &Thresholds) -> Vec<AlertKind> {
+    let found = alerts(&reading(vec![view], Vec::new(), &[]), &[], limits);
+    found.iter().map(Alert::kind).collect()
+}
+
+/// Returns the time to the limit, given the longest wait in seconds in each sample and now.
+fn drift(waits_s: &[u64], partial: bool) -> Option<u64> {
+    let (now_s, earlier) = waits_s.split_last().unwrap();
+    let sample = |(wait_s, age): (&u64, u64)| Sample {
+        wall_ms: NOW_MS - age * 15_000,
+        queues: vec![NamedFigures {
+            name: "travel".into(),
+            figures: Some(Figures {
+                longest_wait_ms: wait_s * 1_000,
+                ..Figures::default()
+            }),
+        }],
+        partial,
+        ..Sample::default()
+    };
+    let samples: Vec<_> = earlier.iter().rev().zip(1..).map(sample).collect();
+    let now = reading(vec![queue(1, now_s * 1_000, 1)], Vec::new(), &[]);
+    let found = alerts(&now, &samples, &defaults());
+    let drifting = (found.iter()).find(|alert| alert.kind() == AlertKind::WaitDrifting);
+    drifting.map(|alert| alert.reaches_limit_in_ms)
+}
+
+#[test]
+fn limit_must_be_exceeded_and_zero_turns_it_off() {
+    assert!(kinds(queue(20, 180_000, 1), &defaults()).is_empty());
+    let expected = [AlertKind::LongestWait, AlertKind::Waiting];
+    assert_eq!(kinds(queue(21, 180_001, 1), &defaults()), expected);
+    assert!(kinds(queue(21, 180_001, 1), &Thresholds::default()).is_empty());
+}
+
+#[test]
+fn queue_is_unstaffed_only_if_customers_wait_and_it_is_not_paused() {
+    assert_eq!(kinds(queue(1, 1, 0), &defaults()), [AlertKind::Unstaffed]);
+    assert!(kinds(queue(0, 0, 0), &defaults()).is_empty());
+    let paused = QueueView {
+        paused: true,
+        ..queue(1, 1, 0)
+    };
+    assert!(kinds(paused, &defaults()).is_empty());
+}
+
+#[test]
+fn rates_and_averages_need_enough_conversations() {
+    let found = |count| {
+        let recent = RecentStats {
+            answered: count,
+            abandoned: count / 5,
+            wait_ms_mean: 31_000,
+            service_level: Some(ServiceLevel {
+                basis_points: Some(8_500),
+                target_basis_points: 9_000,
+                ..ServiceLevel::default()
+            }),
+            ..RecentStats::default()
+        };
+        let view = QueueView {
+            recent: Some(recent),
+            ..queue(0, 0, 1)
+        };
+        let tally = Tally {
+            queue: "travel".into(),
+            ratings: count,
+            score_sum: 3 * count,
+            ..Tally::default()
+        };
+        let found = alerts(&reading(vec![view], Vec::new(), &[tally]), &[], &defaults());
+        let brief = |alert: &Alert| (alert.kind(), alert.value, alert.limit);
+        found.iter().map(brief).collect::<Vec<_>>()
+    };
+    assert!(found(4).is_empty());
+    let expected = [
+        (AlertKind::ServiceLevel, 8_500, 9_000),
+        (AlertKind::Asa, 31_000, 30_000),
+        (AlertKind::Abandonment, 1_667, 500),
+        (AlertKind::Csat, 300, 400),
+    ];
+    assert_eq!(found(5), expected);
+}
+
+#[test]
+fn site_that_is_down_is_critical_and_comes_first() {
+    let site = |name: &str, state: SiteState| SiteView {
+        site: name.into(),
+        state: state.into(),
+        kpis: Some(Kpis {
+            occupancy: Some(Occupancy {
+                used_units: 95,
+                total_units: 100,
+            }),
+            ..Kpis::default()
+        }),
+        ..SiteView::default()
+    };
+    let sites = vec![site("iad", SiteState::Up), site("sha", SiteState::Down)];
+    let found = alerts(&reading(Vec::new(), sites, &[]), &[], &defaults());
+    let found: Vec<_> = (found.iter())
+        .map(|alert| (alert.kind(), alert.site.as_str(), alert.critical))
+        .collect();
+    let down = (AlertKind::SiteDown, "sha", true);
+    assert_eq!(found, [down, (AlertKind::Occupancy, "iad", false)]);
+}
+
+#[test]
+fn rising_wait_is_reported_before_it_reaches_the_limit() {
+    let rising = [95, 100, 105, 110, 115, 120];
+    assert_eq!(drift(&rising, false), Some(180_000));
+    assert_eq!(drift(&rising[1..], false), None, "too few points");
+    assert_eq!(drift(&rising, true), None, "incomplete samples");
+    assert_eq!(drift(&[115, 116, 117, 118, 119, 120], false), None, "slow");
+    assert_eq!(
+        drift(&[170, 160, 150, 140, 130, 120], false),
+        None,
+        "falling"
+    );
+    assert_eq!(drift(&[5, 20, 35, 50, 65, 80], false), None, "still short");
+    assert_eq!(drift(&[120, 135, 150, 165, 180, 195], false), None, "over");
+}

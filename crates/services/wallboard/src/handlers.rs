@@ -1,0 +1,198 @@
+//! The handlers of `WallboardService`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cell_handlers::StaffScope;
+use proto_api::v1::{ErrorReason, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{field_invalid, refusal};
+use requests::methods::Handlers;
+use requests::validate;
+use service_kit::{CONTROL_GROUP, ServiceContext, Transaction, principal};
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use crate::alerts::{DRIFT_WINDOW_MS, alerts};
+use crate::figures::{self, Reading};
+use crate::model::{
+    self, HOUR_MS, SAMPLE_INTERVAL_MS, SAMPLE_RETENTION_MS, SINGLETON, figures_of, samples_since,
+};
+use crate::store::v1::{Sample, Settings};
+use crate::v1::{
+    GetThresholdsRequest, GetThresholdsResponse, GetTrendRequest, GetTrendResponse,
+    GetWallboardRequest, GetWallboardResponse, QueueTrend, SetThresholdsRequest,
+    SetThresholdsResponse, TrendPoint,
+};
+
+/// How long callers share one reading, which bounds the load that wallboards put on the cluster.
+const READING_LIFETIME: Duration = Duration::from_secs(1);
+
+type ReadResult = Result<Arc<Reading>, Refusal>;
+
+pub(crate) struct Service {
+    context: ServiceContext,
+    /// The latest reading and when it was completed.
+    latest: Mutex<Option<(Instant, ReadResult)>>,
+}
+
+pub(crate) fn declare(handlers: &mut Handlers<Service>) {
+    handlers.add::<GetWallboardRequest>(|service, _, call| Box::pin(service.wallboard(call)));
+    handlers.add::<GetTrendRequest>(|service, request, call| {
+        Box::pin(async move { service.trend(request, call) })
+    });
+    handlers.add::<GetThresholdsRequest>(|service, _, _| Box::pin(service.thresholds()));
+    handlers.add::<SetThresholdsRequest>(|service, request, call| {
+        Box::pin(service.set_thresholds(request, call))
+    });
+}
+
+fn scope(call: &ForwardCall) -> Result<StaffScope, Refusal> {
+    Ok(StaffScope::of(Some(principal(call)?)))
+}
+
+impl Service {
+    pub(crate) fn new(context: ServiceContext) -> Self {
+        Self {
+            context,
+            latest: Mutex::default(),
+        }
+    }
+
+    async fn reading(&self) -> ReadResult {
+        let mut latest = self.latest.lock().await;
+        if let Some((read_at, result)) = &*latest
+            && read_at.elapsed() < READING_LIFETIME
+        {
+            return result.clone();
+        }
+        let result = figures::read(&self.context).await.map(Arc::new);
+        *latest = Some((Instant::now(), result.clone()));
+        result
+    }
+
+    async fn wallboard(&self, call: &ForwardCall) -> Result<GetWallboardResponse, Refusal> {
+        let scope = scope(call)?;
+        let reading = self.reading().await?;
+        let control = self.context.store.local_control();
+        let (thresholds, _) = model::thresholds(control.get::<Settings>(SINGLETON)?.as_ref());
+        let since_ms = reading.board.wall_ms.saturating_sub(DRIFT_WINDOW_MS);
+        let mut board = GetWallboardResponse {
+            alerts: alerts(&reading, &samples_since(&control, since_ms)?, &thresholds),
+            thresholds: Some(thresholds),
+            ..reading.board.clone()
+        };
+        board.total = board.total.filter(|_| scope.is_unlimited());
+        board.sites.retain(|row| scope.covers_site(&row.name));
+        board.queues.retain(|row| scope.covers_queue(&row.name));
+        (board.overflow)
+            .retain(|flow| scope.covers_site(&flow.from_site) || scope.covers_site(&flow.to_site));
+        (board.alerts)
+            .retain(|alert| scope.covers_site(&alert.site) || scope.covers_queue(&alert.queue));
+        Ok(board)
+    }
+
+    fn trend(
+        &self,
+        request: &GetTrendRequest,
+        call: &ForwardCall,
+    ) -> Result<GetTrendResponse, Refusal> {
+        let scope = scope(call)?;
+        let window_ms = check_trend(request, &scope)?;
+        let step_ms = window_ms.div_ceil(HOUR_MS) * SAMPLE_INTERVAL_MS;
+        let since_ms = self.context.env.clock.now_ms().saturating_sub(window_ms);
+        let samples = samples_since(&self.context.store.local_control(), since_ms)?;
+        let steps = samples.chunk_by(|one, next| one.wall_ms / step_ms == next.wall_ms / step_ms);
+        let samples: Vec<&Sample> = steps.filter_map(<[Sample]>::last).collect();
+        let point = |sample: &&Sample| TrendPoint {
+            wall_ms: sample.wall_ms,
+            figures: match (request.site.as_str(), request.queue.as_str()) {
+                ("", "") => sample.total.filter(|_| scope.is_unlimited()),
+                ("", queue) => Some(figures_of(&sample.queues, queue)),
+                (site, _) => Some(figures_of(&sample.sites, site)),
+            },
+            partial: sample.partial,
+        };
+        Ok(GetTrendResponse {
+            step_ms,
+            points: samples.iter().map(point).collect(),
+            queues: queue_trends(&samples, &scope),
+        })
+    }
+
+    async fn thresholds(&self) -> Result<GetThresholdsResponse, Refusal> {
+        let store = &self.context.store;
+        let stored = store.get::<Settings>(CONTROL_GROUP, SINGLETON).await?;
+        let (thresholds, version) = model::thresholds(stored.as_ref());
+        Ok(GetThresholdsResponse {
+            thresholds: Some(thresholds),
+            version,
+        })
+    }
+
+    async fn set_thresholds(
+        &self,
+        request: &SetThresholdsRequest,
+        call: &ForwardCall,
+    ) -> Result<SetThresholdsResponse, Refusal> {
+        let what = "the thresholds of all sites and queues";
+        StaffScope::require(scope(call)?.is_unlimited(), what)?;
+        let missing = || field_invalid("thresholds", "is required");
+        model::validate(&request.thresholds.ok_or_else(missing)?)?;
+        let store = &self.context.store;
+        let rule = || async {
+            let stored = store.get::<Settings>(CONTROL_GROUP, SINGLETON).await?;
+            let (_, current) = model::thresholds(stored.as_ref());
+            if current != request.expected_version {
+                let message = "someone else changed the thresholds; read them again and retry";
+                return Err(refusal(ErrorReason::Conflict, message));
+            }
+            let (thresholds, version) = (request.thresholds, current + 1);
+            let settings = Settings {
+                thresholds,
+                version,
+            };
+            let mut writes = Transaction::default();
+            writes.create_or_update(stored.as_ref(), &settings);
+            Ok((writes, SetThresholdsResponse { version }))
+        };
+        let key = (CONTROL_GROUP, request.request_id.as_str());
+        store.write(call, key, rule).await
+    }
+}
+
+/// Checks a request and the caller's right to its site or queue, and returns its window.
+fn check_trend(request: &GetTrendRequest, scope: &StaffScope) -> Result<u64, Refusal> {
+    let (site, queue) = (&request.site, &request.queue);
+    validate::name_or_empty("site", site)?;
+    validate::name_or_empty("queue", queue)?;
+    if !site.is_empty() && !queue.is_empty() {
+        return Err(field_invalid("queue", "cannot be combined with site"));
+    }
+    StaffScope::require(site.is_empty() || scope.covers_site(site), "this site")?;
+    StaffScope::require(queue.is_empty() || scope.covers_queue(queue), "this queue")?;
+    match request.window_ms {
+        0 => Ok(HOUR_MS),
+        window_ms @ 1..=SAMPLE_RETENTION_MS => Ok(window_ms),
+        _ => Err(field_invalid("window_ms", "must be at most 4 hours")),
+    }
+}
+
+fn queue_trends(samples: &[&Sample], scope: &StaffScope) -> Vec<QueueTrend> {
+    let mut trends = BTreeMap::<&str, Vec<u32>>::new();
+    for (position, sample) in samples.iter().enumerate() {
+        for row in &sample.queues {
+            let waiting = row.figures.unwrap_or_default().waiting;
+            if waiting > 0 && scope.covers_queue(&row.name) {
+                let trend = trends.entry(&row.name);
+                trend.or_insert_with(|| vec![0; samples.len()])[position] = waiting;
+            }
+        }
+    }
+    let trend = |(queue, waiting): (&str, _)| QueueTrend {
+        queue: queue.to_owned(),
+        waiting,
+    };
+    trends.into_iter().map(trend).collect()
+}

@@ -1,0 +1,165 @@
+//! Tallies ratings and overflow, and samples the figures while there is activity.
+//!
+//! Every active cell's leader tries to store each sample, and the first one succeeds. The trend
+//! therefore continues while any active cell and the control group have a quorum.
+
+use std::cmp::Reverse;
+
+use proto_api::v1::Refusal;
+use records::Record;
+use service_kit::{
+    CONTROL_GROUP, Entity, FeedEvent, ServiceContext, Snapshot, Stored, Timer, Transaction, Worker,
+};
+
+use crate::figures;
+use crate::model::{
+    MINUTE_MS, SAMPLE_INTERVAL_MS, SAMPLE_QUEUES_MAX, SINGLETON, SLICE_MS, period_start, time_key,
+};
+use crate::store::v1::{Sample, Sampling, Tally};
+use crate::v1::{Figures, GetWallboardResponse, Overflow};
+
+/// How long sampling continues after an event. Events extend it only when half of it has passed.
+const LINGER_MS: u64 = MINUTE_MS;
+/// The delay between the attempts of consecutive cells, so that usually only one reads the figures.
+const STAGGER_MS: u64 = 1_000;
+
+/// Returns when a cell takes the sample of the interval after the one that contains `wall_ms`.
+fn next_due_ms(cell: u32, wall_ms: u64) -> u64 {
+    let offset_ms = u64::from(cell.saturating_sub(1) % 8) * STAGGER_MS;
+    period_start(wall_ms, SAMPLE_INTERVAL_MS) + SAMPLE_INTERVAL_MS + offset_ms
+}
+
+/// Counts ratings and overflow, and keeps the cell's sampling timer running.
+pub(crate) struct Tallier;
+
+impl Worker for Tallier {
+    fn name(&self) -> &'static str {
+        "wallboard"
+    }
+
+    fn handle(
+        &self,
+        group: u32,
+        records: &Snapshot,
+        entry: &FeedEvent,
+        writes: &mut Transaction,
+    ) -> Result<(), Refusal> {
+        if !entry.event.kind.starts_with("conversation.") {
+            return Ok(());
+        }
+        let sampling = writes.latest::<Sampling>(records, SINGLETON)?;
+        let renew_before_ms = entry.wall_ms + LINGER_MS / 2;
+        if sampling.is_none_or(|sampling| sampling.active_until_wall_ms < renew_before_ms) {
+            let first_due_ms = next_due_ms(group, entry.wall_ms);
+            writes.overwrite(&Sampling {
+                due_wall_ms: sampling.map_or(first_due_ms, |sampling| sampling.due_wall_ms),
+                active_until_wall_ms: entry.wall_ms + LINGER_MS,
+            });
+        }
+        if let Some(counted) = tally_of(entry) {
+            let earlier = writes.latest::<Tally>(records, &counted.id())?;
+            writes.overwrite(&add(counted, earlier.unwrap_or_default()));
+        }
+        Ok(())
+    }
+}
+
+/// Returns what one event adds to the tallies, if anything. Test traffic does not count.
+fn tally_of(entry: &FeedEvent) -> Option<Tally> {
+    let fact = |name: &str| {
+        let found = entry.event.data.iter().find(|(key, _)| key == name);
+        found.map(|(_, value)| value.clone())
+    };
+    if fact("synthetic").is_some() {
+        return None;
+    }
+    let mut tally = Tally {
+        slice_wall_ms: period_start(entry.wall_ms, SLICE_MS),
+        site: fact("site")?,
+        queue: fact("queue")?,
+        ..Tally::default()
+    };
+    match entry.event.kind.as_str() {
+        "conversation.rated" => {
+            (tally.ratings, tally.score_sum) = (1, fact("score")?.parse().ok()?)
+        }
+        "conversation.assigned" => tally.overflow.push(Overflow {
+            to_site: fact("agentSite").filter(|site| *site != tally.site)?,
+            from_site: tally.site.clone(),
+            conversations: 1,
+        }),
+        _ => return None,
+    }
+    Some(tally)
+}
+
+fn add(mut sum: Tally, other: Tally) -> Tally {
+    sum.ratings += other.ratings;
+    sum.score_sum += other.score_sum;
+    for flow in other.overflow {
+        match (sum.overflow.iter_mut()).find(|own| own.to_site == flow.to_site) {
+            Some(own) => own.conversations += flow.conversations,
+            None => sum.overflow.push(flow),
+        }
+    }
+    sum
+}
+
+/// Takes a sample in every interval, until no conversation waits and the cell's events have ceased.
+pub(crate) struct Sampler(pub(crate) ServiceContext);
+
+impl Sampler {
+    /// Stores the sample of an interval unless another cell has, and returns it.
+    async fn sample(&self, wall_ms: u64) -> Result<Sample, Refusal> {
+        let store = &self.0.store;
+        if let Some(stored) = store.local_control().get::<Sample>(&time_key(wall_ms))? {
+            return Ok(stored.value);
+        }
+        let sample = sample_of(wall_ms, figures::read(&self.0).await?.board);
+        let mut writes = Transaction::default();
+        writes.create(&sample);
+        store.commit(CONTROL_GROUP, writes).await?;
+        Ok(sample)
+    }
+}
+
+#[async_trait::async_trait]
+impl Timer for Sampler {
+    fn kind(&self) -> &'static str {
+        Sampling::KIND
+    }
+
+    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
+        let due = Stored::<Sampling>::decode(due)?;
+        let now_ms = self.0.env.clock.now_ms();
+        // A sample that fails is not retried, and leaves a gap in the trend.
+        let sampled = self.sample(period_start(now_ms, SAMPLE_INTERVAL_MS)).await;
+        let is_empty = |sample: &Sample| sample.total.unwrap_or_default().waiting == 0;
+        let mut writes = Transaction::default();
+        writes.require_unchanged(&due);
+        if now_ms >= due.value.active_until_wall_ms && sampled.as_ref().is_ok_and(is_empty) {
+            writes.delete::<Sampling>(SINGLETON);
+        } else {
+            writes.put(&Sampling {
+                due_wall_ms: next_due_ms(group, now_ms),
+                ..due.value
+            });
+        }
+        self.0.store.commit(group, writes).await?;
+        sampled.map(drop)
+    }
+}
+
+fn sample_of(wall_ms: u64, board: GetWallboardResponse) -> Sample {
+    let mut queues = board.queues;
+    queues.retain(|row| row.figures.unwrap_or_default() != Figures::default());
+    queues.sort_by_key(|row| Reverse(row.figures.map(|one| (one.waiting, one.answered))));
+    queues.truncate(SAMPLE_QUEUES_MAX);
+    Sample {
+        wall_ms,
+        total: board.total,
+        sites: board.sites,
+        queues,
+        partial: board.ratings_partial || !board.missing_cells.is_empty(),
+    }
+}
