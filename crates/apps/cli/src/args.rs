@@ -42,8 +42,8 @@ pub use routing::{
     ShiftCommand,
 };
 pub use supervisor::{
-    AgentSetArgs, AssignArgs, ConversationActionArgs, IdempotencyArgs, QueueActionArgs,
-    TransferArgs,
+    AgentSetArgs, AssignArgs, ConversationActionArgs, ConversationMessageArgs, IdempotencyArgs,
+    QueueActionArgs, TransferArgs,
 };
 pub use tools::{
     CompletionArgs, ConfigArgs, ConfigCommand, HistoricalReportArgs, LogArgs, LogCommand, ManArgs,
@@ -509,7 +509,13 @@ pub enum ConversationCommand {
         #[command(flatten)]
         conn: ConnectionArgs,
     },
-    /// Transfer a conversation to a queue or an agent.
+    /// Send the agent an internal note that the customer never sees.
+    Whisper(ConversationMessageArgs),
+    /// Send a message that both the customer and the agent see.
+    Barge(ConversationMessageArgs),
+    /// Offer a conversation to your own agent, who must be signed in and ready.
+    TakeOver(ConversationActionArgs),
+    /// Transfer a conversation to a queue, an agent or a site.
     Transfer(TransferArgs),
     /// Remove a conversation from its agent and return it to its original queue position.
     Requeue(ConversationActionArgs),

@@ -528,7 +528,7 @@ impl State {
     ///
     /// As with local agents, a conversation on hold still belongs to the agent after they sign in
     /// again. A later session always has a higher number.
-    pub(crate) fn is_remote_agent_session(&self, agent: &AgentId, session: Session) -> bool {
+    pub fn is_remote_agent_session(&self, agent: &AgentId, session: Session) -> bool {
         let index = self.indexes.agents.get(agent);
         let mut held = index.into_iter().flat_map(|found| &found.conversations);
         held.any(|conversation| {

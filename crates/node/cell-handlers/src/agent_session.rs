@@ -33,7 +33,9 @@ use types::ids::{AgentId, CellId, ConversationId, NodeId, Sequence, Session};
 use super::LeaderHandler;
 use super::actions::{CompletedAction, InFlightActions};
 use super::customer::end_refusal;
+use super::direct_transfer::ActionFailure;
 use super::session_view::{AgentResponses, AgentSessionView, SessionEnded, SnapshotSection};
+use super::site_transfer::names_site;
 use super::staff_access::{check_note_author, missing};
 use super::stream_driver::{Outbox, StreamDriver, StreamHandler};
 use crate::convert::{self, AgentIdentity, StateAt};
@@ -281,6 +283,12 @@ impl StreamHandler for AgentSessionStream {
             Request::Indicator(mark) => {
                 let marked = self.send_indicator(mark);
                 out.extend(marked.err().map(|refusal| refused(&request, refusal)));
+            }
+            Request::Transfer(action) if names_site(action) => {
+                let (leader, identity) = (self.leader.clone(), self.identity.clone());
+                let action = action.clone();
+                let answer = async move { leader.agent_transfer_to_site(&action, &identity).await };
+                actions.track(request, answer.boxed());
             }
             _ => self.start_action(request, actions, out),
         }
@@ -543,9 +551,11 @@ pub(super) async fn unary(
             return Ok(work_done(&request, CommandResult::Nothing));
         }
         Request::Indicator(mark) => {
-            handle
-                .heartbeat(&agent, Session(mark.session), edge)
-                .map_err(failed)?;
+            // The lease of an agent of another cell is renewed there.
+            let (session, view) = (Session(mark.session), handle.view());
+            if !view.with(|cell, _| cell.state().is_remote_agent_session(&agent, session)) {
+                handle.heartbeat(&agent, session, edge).map_err(failed)?;
+            }
             let id = validate::conversation(&mark.conversation_id)?;
             check_indicator_sender(handle, id, &agent)?;
             let marked = handle.send_indicator(
@@ -563,6 +573,15 @@ pub(super) async fn unary(
         agent: agent.clone(),
         session: Session(0),
     };
+    if let Request::Transfer(action) = &request
+        && names_site(action)
+    {
+        let done = leader.agent_transfer_to_site(action, &identity).await;
+        return Ok(work_done(
+            &request,
+            done.map_err(ActionFailure::into_refusal)?,
+        ));
+    }
     let command = convert::action(&request, &identity, || current_status(handle, &agent))?;
     let Some(command) = check_transfer_hours(leader, &request, command)? else {
         return Err(internal(

@@ -14,7 +14,7 @@ use requests::customer_access::CustomerAccess;
 use requests::errors::{action_error, internal};
 use requests::methods::{Handlers, Target};
 use requests::validate;
-use types::ids::{NodeId, Sequence};
+use types::ids::{AgentId, NodeId, Sequence};
 
 use super::direct_transfer::ActionFailure;
 use super::{LeaderHandler, agent_session};
@@ -144,6 +144,19 @@ impl LeaderHandler {
         &self,
         request: &SupervisorServiceTransferConversationRequest,
     ) -> Result<SupervisorServiceTransferConversationResponse, Refusal> {
+        use supervisor_service_transfer_conversation_request::Target as To;
+        if let Some(To::ToSite(site)) = &request.target {
+            let to_agent = |agent: &AgentId| {
+                convert::transfer(SupervisorServiceTransferConversationRequest {
+                    target: Some(To::ToAgent(agent.to_string())),
+                    wait: false,
+                    ..request.clone()
+                })
+            };
+            let done = self.transfer_to_site(&request.conversation_id, site, to_agent);
+            done.await.map_err(ActionFailure::into_refusal)?;
+            return Ok(SupervisorServiceTransferConversationResponse {});
+        }
         let command = convert::transfer(request.clone())?;
         self.check_queue_open(&command, request.wait)?;
         self.commit_converted(Ok(command)).await

@@ -20,14 +20,14 @@ use super::peer_cells::PeerCall;
 
 /// Timeout for a question to an agent's own cell, in milliseconds. It must be well below the
 /// clients' four-second timeout.
-const HOME_CELL_TIMEOUT_MS: u64 = 2_000;
+pub(super) const HOME_CELL_TIMEOUT_MS: u64 = 2_000;
 
 /// Why an action failed.
 #[derive(Debug)]
 pub(crate) enum ActionFailure {
     /// This cell refused the action or did not confirm it.
     Local(CellActionError),
-    /// The agent's own cell did not confirm their session or that they can take the conversation,
+    /// A preliminary check failed, such as that of an agent's session or capacity in their own cell,
     /// so nothing was proposed to the Raft log.
     Remote(Refusal),
 }
@@ -126,6 +126,11 @@ impl LeaderHandler {
         if let Some((agent, session)) = self.unverified_session(&command) {
             self.verify_session(agent, session).await?;
         }
+        self.propose(command).await
+    }
+
+    /// Executes a command together with the call's transaction, without consulting other cells.
+    pub(super) async fn propose(&self, command: Command) -> Result<CommandResult, ActionFailure> {
         let done = match self.attachment.take() {
             None => self.handle.execute(command).await,
             Some(txn) => self.handle.execute_with_txn(command, txn).await,

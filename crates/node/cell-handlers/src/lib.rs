@@ -16,6 +16,7 @@ mod cross_cell;
 mod customer;
 mod customer_access;
 mod direct_transfer;
+mod interventions;
 mod last_agent;
 mod lists;
 mod locator;
@@ -24,11 +25,13 @@ mod opening_hours;
 mod page_token;
 mod peer_cells;
 mod queue_position;
+mod recent_reads;
 mod reclassify;
 mod record_calls;
 mod remote_staffing;
 mod routing_hook;
 mod session_view;
+mod site_transfer;
 mod staff_access;
 mod staff_scope;
 mod stats_source;
@@ -56,6 +59,7 @@ use self::classify::SharedClassifier;
 use self::config_cache::ConfigCache;
 use self::opening_hours::OpeningHours;
 use self::peer_cells::PeerCells;
+use self::recent_reads::RecentReads;
 
 pub use agent_session::action_refused;
 pub use archive::query as archive_query;
@@ -64,7 +68,7 @@ pub use opening_hours::refusal_if_closed;
 pub use page_token::PageCursor;
 pub(crate) use queue_position::QueuePositions;
 pub use queue_position::{EWT_PREDICTIONS, EwtAccuracy};
-pub use staff_access::{AuditLogSlot, acts_as_self};
+pub use staff_access::{AuditLogSlot, actor_name, acts_as_self};
 pub use staff_scope::StaffScope;
 pub use stats_source::{LocalStats, StatsSource};
 
@@ -75,7 +79,9 @@ pub static HANDLERS: LazyLock<Handlers<LeaderHandler>> = LazyLock::new(|| {
         calls::declare,
         calls::declare_supervisor_actions,
         cross_cell::declare,
+        interventions::declare,
         lists::declare,
+        site_transfer::declare,
         transcript::declare,
         record_calls::declare,
     ])
@@ -96,6 +102,7 @@ pub struct LeaderHandler {
     classifier: Arc<ConfigCache<SharedClassifier>>,
     hook: Option<Arc<dyn IntakeHook>>,
     audit: Option<AuditLogSlot>,
+    audited_reads: Arc<RecentReads>,
     /// The clock used to evaluate opening hours.
     calendar: Arc<dyn WallClock>,
     /// The transaction of the call that is being handled.
@@ -112,6 +119,7 @@ impl LeaderHandler {
             handle,
             peers: None,
             audit: None,
+            audited_reads: Arc::default(),
             positions: Arc::default(),
             hours: Arc::default(),
             classifier: Arc::default(),
@@ -257,6 +265,8 @@ mod agent_session_test;
 mod customer_access_test;
 #[cfg(test)]
 mod intake_test;
+#[cfg(test)]
+mod interventions_test;
 #[cfg(test)]
 mod large_conversation_test;
 #[cfg(test)]

@@ -323,6 +323,12 @@ impl LeaderHandler {
         let names = &|cell| self.cell_name(cell);
         let mut explained =
             self.read_local(|state| convert::explain_conversation(state, &found, names));
+        let caller = call.principal.as_deref();
+        if caller.is_some_and(|caller| caller.role() == Role::Agent) {
+            // The status and workload of colleagues are for supervisors.
+            explained.agents.clear();
+            explained.agents_omitted = 0;
+        }
         if !explained.causes.is_empty() {
             explained.cells = self.query_peer_cells(&found).await;
             explained.cell = self.name();

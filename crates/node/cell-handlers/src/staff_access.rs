@@ -15,10 +15,11 @@ use proto_api::v1::agent_session_request::Request as Action;
 use proto_api::v1::supervisor_service_transfer_conversation_request::Target;
 use proto_api::v1::*;
 use proto_internal::raft::v1::{AgentActionRequest, ForwardCall};
+use records::Key;
 use requests::errors::{acd_refusal, message_malformed, not_leader};
-use requests::validate;
+use requests::{CONVERSATION_GRANT, conversation_grant_id, validate};
 use tokio::sync::SetOnce;
-use types::ids::{AgentId, ConversationId};
+use types::ids::{AgentId, ConversationId, NAME_BYTES_MAX};
 use types::routing_config::RoutingConfig;
 
 use super::LeaderHandler;
@@ -32,6 +33,16 @@ pub type AuditLogSlot = Arc<SetOnce<Weak<dyn AuditLog>>>;
 /// Returns true if the caller may act only as their own agent.
 pub fn acts_as_self(principal: Option<&Principal>) -> bool {
     principal.is_some_and(|principal| !matches!(principal.role(), Role::Admin | Role::Integration))
+}
+
+/// Returns the name under which a caller appears in transcripts, routing decisions and the status.
+pub fn actor_name(principal: &Principal) -> String {
+    let mut name = match principal.role() {
+        Role::Integration => principal.label(),
+        _ => principal.name.clone(),
+    };
+    name.truncate(name.floor_char_boundary(NAME_BYTES_MAX));
+    name
 }
 
 /// Returns true if the caller's agent has the conversation, is offered it, or had it when it ended.
@@ -69,6 +80,7 @@ struct Named {
     conversation: Option<String>,
     agent: Option<String>,
     to_queue: Option<String>,
+    to_site: Option<String>,
     paused_queue: Option<String>,
 }
 
@@ -101,10 +113,12 @@ impl Named {
                 match transfer.target {
                     Some(Target::ToAgent(agent)) => named.agent = Some(agent),
                     Some(Target::ToQueue(queue)) => named.to_queue = Some(queue),
-                    Some(Target::ToSite(_)) => todo!(),
+                    Some(Target::ToSite(site)) => named.to_site = Some(site),
                     None => {}
                 }
             }
+            BargeRequest::PATH => take!(BargeRequest: conversation = conversation_id),
+            TakeOverRequest::PATH => take!(TakeOverRequest: conversation = conversation_id),
             GetAgentRequest::PATH => take!(GetAgentRequest: agent = agent),
             ExplainAgentRequest::PATH => take!(ExplainAgentRequest: agent = agent),
             SetAgentStatusRequest::PATH => take!(SetAgentStatusRequest: agent = agent),
@@ -119,6 +133,7 @@ impl Named {
             | ListConversationsRequest::PATH
             | SearchArchiveRequest::PATH
             | GetReportRequest::PATH
+            | WhisperRequest::PATH
             | GetConversationRequest::PATH
             | ExplainConversationRequest::PATH
             | SupervisorServiceGetTranscriptRequest::PATH => {}
@@ -172,6 +187,9 @@ impl LeaderHandler {
             let config = read.await?;
             StaffScope::require(scope.covers_agent(config.as_deref(), agent), "this agent")?;
         }
+        if let Some(site) = &named.to_site {
+            StaffScope::require(scope.allows_site(site), "this site")?;
+        }
         let may_transfer = named.to_queue.is_none_or(|to| scope.allows_queue(&to));
         let paused = named.paused_queue;
         let may_pause = paused.is_none_or(|queue| scope.controls_queue(&queue));
@@ -182,7 +200,8 @@ impl LeaderHandler {
     /// they handle it.
     ///
     /// An agent may read the conversations that they handle or are offered, and the earlier ones of
-    /// those customers. A supervisor may also read those within their limits.
+    /// those customers. A supervisor may also read those within their limits. See also
+    /// [`Self::is_guest`].
     ///
     /// # Errors
     /// Returns `CONVERSATION_NOT_FOUND` if the caller may not read it.
@@ -207,12 +226,16 @@ impl LeaderHandler {
             }
             Role::Customer | Role::Unspecified => false,
         };
-        if !is_allowed {
+        if !is_allowed && !self.is_guest(principal, &call.method, conversation.id) {
             return Err(missing(conversation.id));
         }
         let Some(slot) = &self.audit else {
             return Ok(());
         };
+        let read = (principal.label(), conversation.id, call.method.clone());
+        if self.audited_reads.contains(&read) {
+            return Ok(());
+        }
         let log = slot.wait().await.upgrade();
         let event = AuditEvent {
             group: self.cell.0,
@@ -224,7 +247,59 @@ impl LeaderHandler {
         };
         // The log is gone only while the node shuts down.
         log.ok_or_else(|| not_leader(None))?.record(event).await;
+        // Only now, so that a canceled call cannot suppress the entry of the next one.
+        self.audited_reads.insert(read);
         Ok(())
+    }
+
+    /// Returns true if a grant or a wrap-up lets the caller read a conversation with `method`.
+    ///
+    /// A grant does not extend to the customer's history. An agent who wraps up a conversation that
+    /// has left them may read its summary and routing, but not what was written since.
+    fn is_guest(&self, principal: &Principal, method: &str, id: ConversationId) -> bool {
+        let is_wrapping_up = || {
+            let view = self.handle.view();
+            AgentId::new(&principal.agent).is_ok_and(|agent| {
+                view.with(|cell, _| cell.state().detached_wrap_up(&agent, id).is_some())
+            })
+        };
+        match method {
+            GetConversationRequest::PATH | ExplainConversationRequest::PATH => {
+                self.has_grant(principal, id) || is_wrapping_up()
+            }
+            SupervisorServiceGetTranscriptRequest::PATH => self.has_grant(principal, id),
+            _ => false,
+        }
+    }
+
+    /// Returns true if the caller is a staff user with an unexpired grant for the conversation.
+    fn has_grant(&self, principal: &Principal, conversation: ConversationId) -> bool {
+        let id = conversation_grant_id(&conversation.to_string(), &principal.name);
+        let records = self.handle.view().records();
+        let grant = records.get(&Key::new(CONVERSATION_GRANT, &id));
+        let now_ms = self.handle.env().clock.now_ms();
+        matches!(principal.role(), Role::Agent | Role::Supervisor)
+            && grant.is_some_and(|grant| grant.expires_at_ms == 0 || now_ms < grant.expires_at_ms)
+    }
+
+    /// Checks that the caller may whisper. An agent needs a grant, and so does a supervisor outside
+    /// their limits.
+    ///
+    /// # Errors
+    /// Returns `CONVERSATION_NOT_FOUND` if they may not.
+    pub(crate) fn authorize_whisper(
+        &self,
+        principal: &Principal,
+        found: &Conversation,
+    ) -> Result<(), Refusal> {
+        let scope = StaffScope::of(Some(principal));
+        let supervises = match principal.role() {
+            Role::Admin | Role::Integration => true,
+            Role::Supervisor => scope.covers(self.adopted_config().as_deref(), found),
+            Role::Agent | Role::Customer | Role::Unspecified => false,
+        };
+        let is_allowed = supervises || self.has_grant(principal, found.id);
+        is_allowed.then_some(()).ok_or_else(|| missing(found.id))
     }
 
     /// Returns true if the caller handles the open conversation of the same customer.

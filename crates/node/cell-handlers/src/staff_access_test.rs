@@ -13,8 +13,8 @@ use tokio::sync::SetOnce;
 use super::test_cell::TestCell;
 use super::test_clients::*;
 
-const MISSING: Option<ErrorReason> = Some(ErrorReason::ConversationNotFound);
-const DENIED: Option<ErrorReason> = Some(ErrorReason::PermissionDenied);
+pub(super) const MISSING: Option<ErrorReason> = Some(ErrorReason::ConversationNotFound);
+pub(super) const DENIED: Option<ErrorReason> = Some(ErrorReason::PermissionDenied);
 
 #[derive(Default)]
 struct Recorded(Mutex<Vec<AuditEvent>>);
@@ -26,7 +26,7 @@ impl AuditLog for Recorded {
     }
 }
 
-fn agent(name: &str) -> Principal {
+pub(super) fn agent(name: &str) -> Principal {
     Principal {
         role: Role::Agent.into(),
         name: name.into(),
@@ -35,7 +35,7 @@ fn agent(name: &str) -> Principal {
     }
 }
 
-fn supervisor(sites: &[&str], queues: &[&str]) -> Principal {
+pub(super) fn supervisor(sites: &[&str], queues: &[&str]) -> Principal {
     Principal {
         role: Role::Supervisor.into(),
         name: "mia".into(),
@@ -46,7 +46,7 @@ fn supervisor(sites: &[&str], queues: &[&str]) -> Principal {
 }
 
 /// Gives `ana` a conversation in the queue `help` at the site `fra`, and returns its ID.
-async fn assigned_to_ana(node: &TestCell) -> (TestAgent, String) {
+pub(super) async fn assigned_to_ana(node: &TestCell) -> (TestAgent, String) {
     let mut ana = TestAgent::log_in(node, "ana", "device").await;
     let opened = open_conversation(node, "o1", "li", "hello").await;
     let offer = until!(ana.next(), AgentResponse::Offer(offer) => offer);
@@ -55,12 +55,16 @@ async fn assigned_to_ana(node: &TestCell) -> (TestAgent, String) {
     (ana, opened.conversation_id)
 }
 
-async fn refusal<R: Rpc>(node: &TestCell, caller: &Principal, request: R) -> Option<ErrorReason> {
+pub(super) async fn refusal<R: Rpc>(
+    node: &TestCell,
+    caller: &Principal,
+    request: R,
+) -> Option<ErrorReason> {
     let result = node.call_as(Some(caller.clone()), request).await;
     result.err().map(|refused| refused.reason())
 }
 
-fn transcript(id: &str) -> SupervisorServiceGetTranscriptRequest {
+pub(super) fn transcript(id: &str) -> SupervisorServiceGetTranscriptRequest {
     SupervisorServiceGetTranscriptRequest {
         conversation_id: id.into(),
         ..Default::default()
@@ -113,6 +117,24 @@ async fn only_reads_by_staff_who_do_not_handle_the_conversation_are_audited() {
         ..AuditEvent::default()
     };
     assert_eq!(*recorded.0.lock().unwrap(), [expected]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn polling_is_audited_once_per_action() {
+    let mut node = TestCell::start().await;
+    let recorded = Arc::new(Recorded::default());
+    let log: Arc<dyn AuditLog> = recorded.clone();
+    let slot = Arc::new(SetOnce::new_with(Some(Arc::downgrade(&log))));
+    node.leader = node.leader.clone().with_audit_log(slot);
+    let (_ana, id) = assigned_to_ana(&node).await;
+    let mia = supervisor(&[], &[]);
+    for _ in 0..3 {
+        assert_eq!(refusal(&node, &mia, transcript(&id)).await, None);
+        let conversation_id = id.clone();
+        let get = GetConversationRequest { conversation_id };
+        assert_eq!(refusal(&node, &mia, get).await, None);
+    }
+    assert_eq!(recorded.0.lock().unwrap().len(), 2);
 }
 
 #[tokio::test(start_paused = true)]

@@ -53,7 +53,8 @@ impl StaffScope {
         self.queues.is_empty() || self.covers_queue(queue)
     }
 
-    fn allows_site(&self, site: &str) -> bool {
+    /// Returns true if the site limit, if any, includes `site`.
+    pub(crate) fn allows_site(&self, site: &str) -> bool {
         self.sites.is_empty() || self.covers_site(site)
     }
 

@@ -116,6 +116,8 @@ pub enum TransferDestination {
     /// Transfers to a queue, keeping the conversation's age. If the queue is closed, the
     /// conversation waits until it opens.
     QueueOrWait(String),
+    /// Transfers to an available agent at a site. Refused if there is none.
+    Site(String),
 }
 
 pub(crate) type ActionResponder = oneshot::Sender<Result<api::ActionDone, ActionError>>;
@@ -286,6 +288,7 @@ impl AgentSessionHandle {
             TransferDestination::Agent { name, wait } => (Target::ToAgent(name), wait),
             TransferDestination::Queue(name) => (Target::ToQueue(name), false),
             TransferDestination::QueueOrWait(name) => (Target::ToQueue(name), true),
+            TransferDestination::Site(name) => (Target::ToSite(name), false),
         };
         let transfer = api::TransferConversationRequest {
             conversation_id: conversation_id.to_owned(),

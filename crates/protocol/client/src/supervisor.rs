@@ -78,8 +78,14 @@ impl Supervisor {
         get_report(api::GetReportRequest) -> api::GetReportResponse, Reads;
         /// Ends a conversation on behalf of a supervisor.
         end_conversation(api::EndConversationRequest) -> api::EndConversationResponse, Changes;
-        /// Transfers a conversation to a queue or to a specific agent.
+        /// Transfers a conversation to a queue, a specific agent or a site.
         transfer_conversation(api::SupervisorServiceTransferConversationRequest) -> api::SupervisorServiceTransferConversationResponse, Changes;
+        /// Adds an internal note that the conversation's agent sees immediately.
+        whisper(api::WhisperRequest) -> api::WhisperResponse, Changes;
+        /// Sends a message that both the customer and the agent see.
+        barge(api::BargeRequest) -> api::BargeResponse, Changes;
+        /// Offers a conversation to the caller's own agent, who must be ready.
+        take_over(api::TakeOverRequest) -> api::TakeOverResponse, Changes;
         /// Takes a conversation away from its agent and requeues it at its original queue position.
         requeue_conversation(api::RequeueConversationRequest) -> api::RequeueConversationResponse, Changes;
         /// Offers a waiting conversation to a specific agent, ahead of the queue order.

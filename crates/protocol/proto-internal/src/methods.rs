@@ -98,6 +98,8 @@ methods! { "Cell";
     CellLoad(CellLoadRequest) -> CellLoadResponse;
     /// Checks whether one of the cell's agents can receive a direct transfer.
     CheckTransferTarget(CheckTransferTargetRequest) -> CheckTransferTargetResponse;
+    /// Finds one of the cell's agents who can receive a transfer to a site.
+    FindAvailableAgent(FindAvailableAgentRequest) -> FindAvailableAgentResponse;
     /// Makes the cell hand a region's customers over to another cell.
     HandOverRegion(HandOverRegionRequest) -> HandOverRegionResponse;
     /// Makes the cell take over a region's customers.

@@ -41,6 +41,7 @@ const NOT_FREE_TEXT: &[&str] = &[
     "time_zone",
     "to_agent",
     "to_queue",
+    "to_site",
     "toml",
     "verification_id",
 ];
@@ -53,6 +54,8 @@ const EXEMPT: &[&str] = &[
     "ReassignAgentRequest.skills.key",
     // This needs a halted cell, and is read back in `skip_entry`.
     "SkipEntryRequest.reason",
+    // This needs a caller with an agent, and is read back in the tests of `cell-handlers`.
+    "TakeOverRequest.reason",
 ];
 const QUEUE: &str = "travel-en";
 /// The agent who handles the conversations.
@@ -386,6 +389,18 @@ async fn transferred(client: &Client, session: &mut AgentSession, markers: &mut 
 async fn supervised(client: &Client, session: &mut AgentSession, markers: &mut Markers) -> String {
     use supervisor_service_transfer_conversation_request::Target;
     let (id, _) = offered(client, session, opening("supervised")).await;
+    let whisper = WhisperRequest {
+        conversation_id: id.clone(),
+        text: markers.staff("WhisperRequest.text"),
+        ..Default::default()
+    };
+    client.supervisor().whisper(whisper).await.unwrap();
+    let barge = BargeRequest {
+        conversation_id: id.clone(),
+        text: markers.public("BargeRequest.text"),
+        ..Default::default()
+    };
+    client.supervisor().barge(barge).await.unwrap();
     let requeue = RequeueConversationRequest {
         conversation_id: id.clone(),
         supervisor: "mia".to_owned(),

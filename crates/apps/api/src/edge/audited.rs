@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
+use cell_handlers::actor_name;
 use futures::FutureExt as _;
 use ports::{AuditEvent, AuditLog, CallResult, Caller};
 use prost_reflect::{DescriptorPool, DynamicMessage, Kind, MessageDescriptor, Value};
@@ -15,7 +16,6 @@ use proto_api::v1::{AuditMode, ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{internal, message_malformed};
 use requests::{CONTROL_GROUP, validate};
-use types::ids::NAME_BYTES_MAX;
 
 /// The reads that are recorded when they succeed for a user or an API key. A cell's leader records
 /// the other reads, because only it knows who handles a conversation.
@@ -66,6 +66,7 @@ const DETAIL_FIELDS: &[&str] = &[
     "team",
     "to_agent",
     "to_queue",
+    "to_site",
     "to_version",
     "ttl_ms",
     "user",
@@ -157,7 +158,7 @@ impl CallAudit {
             // The last occurrence of a field wins. The request was decoded above, so it does not
             // end in an incomplete field that could swallow this one.
             let mut payload = call.payload.to_vec();
-            prost::encoding::string::encode(field.number(), &actor(principal), &mut payload);
+            prost::encoding::string::encode(field.number(), &actor_name(principal), &mut payload);
             call.payload = payload.into();
         }
         let mut details = Vec::new();
@@ -190,16 +191,6 @@ impl CallAudit {
 fn is_accountable(principal: &Principal) -> bool {
     let is_service = principal.name == "system" && principal.credential_id.is_empty();
     !is_service && !matches!(principal.role(), Role::Customer | Role::Unspecified)
-}
-
-/// Returns the name under which a caller appears in transcripts, routing decisions and the status.
-fn actor(principal: &Principal) -> String {
-    let mut name = match principal.role() {
-        Role::Integration => principal.label(),
-        _ => principal.name.clone(),
-    };
-    name.truncate(name.floor_char_boundary(NAME_BYTES_MAX));
-    name
 }
 
 /// Appends the fields of `message` that are set and may be recorded.

@@ -111,6 +111,25 @@ pub struct TransferTargetArgs {
     /// Transfer to this agent (name or unique prefix).
     #[arg(long, value_name = "AGENT")]
     pub to_agent: Option<String>,
+    /// Transfer to an available agent at this site who can serve the conversation's queue.
+    #[arg(long, value_name = "SITE", conflicts_with = "wait")]
+    pub to_site: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct ConversationMessageArgs {
+    /// Conversation ID or unique prefix.
+    pub id: String,
+    /// The text to send.
+    #[arg(long, value_name = "TEXT")]
+    pub text: String,
+    /// Skip the confirmation prompt.
+    #[arg(long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub idempotency: IdempotencyArgs,
+    #[command(flatten)]
+    pub conn: ConnectionArgs,
 }
 
 #[derive(Debug, Args)]
@@ -147,6 +166,9 @@ mod tests {
             "antiphon conversation assign c1-7 --reason x",
             "antiphon conversation transfer c1-7 --reason x",
             "antiphon conversation transfer c1-7 --reason x --to-queue q --to-agent a",
+            "antiphon conversation transfer c1-7 --reason x --to-site fra --wait",
+            "antiphon conversation take-over c1-7",
+            "antiphon conversation whisper c1-7",
             "antiphon agent set ana",
             "antiphon agent set ana --ready --not-ready tea",
         ] {

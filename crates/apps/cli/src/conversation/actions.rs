@@ -1,14 +1,15 @@
-//! Supervisor actions on a conversation: transfer, requeue, assign, close and unquarantine (release
-//! after an internal error froze it).
+//! Supervisor actions on a conversation: whisper, barge, take over, transfer, requeue, assign,
+//! close and unquarantine (release after an internal error froze it).
 //!
-//! Each action prompts for confirmation, sends the supervisor's name and reason to the cluster, and
-//! prints the result. Read-only commands are in the parent module and in `explain`.
+//! Each action prompts for confirmation, sends the request to the cluster, and prints the result.
+//! Read-only commands are in the parent module and in `explain`.
 
 use client::api;
 use client::api::supervisor_service_transfer_conversation_request::Target;
 
 use crate::args::{
-    AssignArgs, ConversationActionArgs, ConversationCommand, OutputFormat, TransferArgs,
+    AssignArgs, ConversationActionArgs, ConversationCommand, ConversationMessageArgs, OutputFormat,
+    TransferArgs,
 };
 use crate::connection::CliConnection;
 use crate::error::{CliError, Exit};
@@ -18,6 +19,9 @@ use crate::terminal::Terminal;
 
 pub async fn run(command: ConversationCommand, terminal: Terminal) -> Result<Exit, CliError> {
     match command {
+        ConversationCommand::Whisper(args) => whisper(args, terminal).await,
+        ConversationCommand::Barge(args) => barge(args, terminal).await,
+        ConversationCommand::TakeOver(args) => take_over(args, terminal).await,
         ConversationCommand::Transfer(args) => transfer(args, terminal).await,
         ConversationCommand::Requeue(args) => requeue(args, terminal).await,
         ConversationCommand::Assign(args) => assign(args, terminal).await,
@@ -43,6 +47,49 @@ fn print_result<M: prost::Message>(
     Ok(Exit::Ok)
 }
 
+async fn whisper(args: ConversationMessageArgs, terminal: Terminal) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(&args.conn)?;
+    let id = prefix::conversation(&conn, args.id, ResolveMode::for_change(args.yes)).await?;
+    terminal.confirm(&format!("Add this note to conversation {id}?"), args.yes)?;
+    let request = api::WhisperRequest {
+        conversation_id: id.clone(),
+        request_id: args.idempotency.request_id,
+        text: args.text,
+    };
+    let response = conn.client.supervisor().whisper(request).await?;
+    let message = format!("added an internal note to {id}");
+    print_result(&conn, "WhisperResponse", &response, &message)
+}
+
+async fn barge(args: ConversationMessageArgs, terminal: Terminal) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(&args.conn)?;
+    let id = prefix::conversation(&conn, args.id, ResolveMode::for_change(args.yes)).await?;
+    let question = format!("Send this message to the customer of conversation {id}?");
+    terminal.confirm(&question, args.yes)?;
+    let request = api::BargeRequest {
+        conversation_id: id.clone(),
+        request_id: args.idempotency.request_id,
+        text: args.text,
+    };
+    let response = conn.client.supervisor().barge(request).await?;
+    let message = format!("sent the message to the customer of {id}");
+    print_result(&conn, "BargeResponse", &response, &message)
+}
+
+async fn take_over(args: ConversationActionArgs, terminal: Terminal) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(&args.conn)?;
+    let id = prefix::conversation(&conn, args.id, ResolveMode::for_change(args.yes)).await?;
+    terminal.confirm(&format!("Take over conversation {id}?"), args.yes)?;
+    let request = api::TakeOverRequest {
+        conversation_id: id.clone(),
+        request_id: args.idempotency.request_id,
+        reason: args.reason,
+    };
+    let response = conn.client.supervisor().take_over(request).await?;
+    let message = format!("offered {id} to you; accept the offer at your desk");
+    print_result(&conn, "TakeOverResponse", &response, &message)
+}
+
 async fn transfer(args: TransferArgs, terminal: Terminal) -> Result<Exit, CliError> {
     let ConversationActionArgs {
         id,
@@ -53,13 +100,17 @@ async fn transfer(args: TransferArgs, terminal: Terminal) -> Result<Exit, CliErr
     } = args.action;
     let conn = CliConnection::from_args(&conn)?;
     let id = prefix::conversation(&conn, id, ResolveMode::for_change(yes)).await?;
-    let (target, to) = match (args.to.to_queue, args.to.to_agent) {
-        (Some(queue), _) => {
+    let (target, to) = match (args.to.to_site, args.to.to_queue, args.to.to_agent) {
+        (Some(site), _, _) => {
+            let to = format!("site {site}");
+            (Target::ToSite(site), to)
+        }
+        (None, Some(queue), _) => {
             let queue = prefix::queue(&conn, queue, ResolveMode::for_change(yes)).await?;
             let to = format!("queue {queue}");
             (Target::ToQueue(queue), to)
         }
-        (None, agent) => {
+        (None, None, agent) => {
             let agent = prefix::agent(
                 &conn,
                 agent.unwrap_or_default(),

@@ -81,13 +81,9 @@ pub(crate) fn find_sent_message(
 
 fn check_may_write(conversation: &Conversation, actor: &Actor) -> Result<(), Refusal> {
     match (actor, &conversation.phase) {
-        (Actor::Customer, _)
+        (Actor::Customer | Actor::Supervisor { .. }, _)
         | (Actor::Agent { .. }, Phase::Active(_))
         | (Actor::Bot { .. }, Phase::Bot) => Ok(()),
-        (Actor::Supervisor { .. }, _) => Err(Refusal::NotAllowed {
-            actor: "supervisor",
-            action: "send a message to a customer",
-        }),
         _ => Err(wrong_state(conversation)),
     }
 }

@@ -452,6 +452,13 @@ impl State {
         found.is_ok_and(|found| !matches!(cached_result(found, &by, request_id, hash), Ok(None)))
     }
 
+    /// Returns true if this transfer was already applied, with the same request ID and payload.
+    pub fn is_transfer_applied(&self, transfer: &Transfer) -> bool {
+        let (by, id, hash) = (&transfer.by, &transfer.request_id, hash_transfer(transfer));
+        let found = find(self, transfer.conversation);
+        found.is_ok_and(|found| matches!(cached_result(found, by, id, hash), Ok(Some(_))))
+    }
+
     /// Returns the capacity units that a local agent would use for a conversation of `queue` on
     /// `channel`.
     ///

@@ -334,7 +334,7 @@ fn transfer(
         Some(transfer_conversation_request::Target::ToAgent(agent)) => TransferTarget::Agent(
             AgentTarget::new(parse_field("to_agent", agent)?, action.wait),
         ),
-        Some(transfer_conversation_request::Target::ToSite(_)) => todo!(),
+        Some(transfer_conversation_request::Target::ToSite(_)) => return Err(unresolved_site()),
         Some(transfer_conversation_request::Target::ToQueue(queue)) => {
             TransferTarget::Queue(parse_field("to_queue", queue)?)
         }
@@ -351,6 +351,12 @@ fn transfer(
             Some(Body::plaintext(&action.note))
         },
     }))
+}
+
+/// Returns the refusal for a transfer that still names a site. The ACD transfers only to agents and
+/// queues, so `site_transfer` replaces the site before the request is converted.
+pub(super) fn unresolved_site() -> Refusal {
+    field_invalid("to_site", "must be resolved to an agent")
 }
 
 fn status_change(

@@ -18,7 +18,7 @@ use requests::validate;
 use types::ids::{Body, StaffId};
 use types::routing_config::Level;
 
-use super::commands::{agent_name, agent_status, parse_field};
+use super::commands::{agent_name, agent_status, parse_field, unresolved_site};
 
 fn supervisor_id(text: &str) -> Result<StaffId, Refusal> {
     parse_field("supervisor", text)
@@ -32,12 +32,12 @@ pub fn transfer(request: SupervisorServiceTransferConversationRequest) -> Result
             parse_field("to_agent", agent)?,
             request.wait,
         )),
-        Some(To::ToSite(_)) => todo!(),
+        Some(To::ToSite(_)) => return Err(unresolved_site()),
         Some(To::ToQueue(queue)) => TransferTarget::Queue(parse_field("to_queue", queue)?),
         None => {
             return Err(field_invalid(
                 "target",
-                "is required: set to_agent or to_queue",
+                "is required: set to_agent, to_queue or to_site",
             ));
         }
     };

@@ -158,7 +158,7 @@ fn transfer(action: &proto_api::v1::TransferConversationRequest) -> Result<(), R
         Some(Target::ToQueue(queue)) => name("to_queue", queue),
         None => Err(field_invalid(
             "target",
-            "is required: set to_agent or to_queue",
+            "is required: set to_agent, to_queue or to_site",
         )),
     }
 }

@@ -1,13 +1,13 @@
 //! Stateless validation of supervisor actions.
 //!
-//! Every action must name the supervisor and give a reason. The ACD decides whether the action is
-//! allowed.
+//! Every action except a whisper or a barge must give a reason. The ACD decides whether the action
+//! is allowed.
 
 use acd::command::ASSIGNMENT_SKILLS_MAX;
 use proto_api::v1::{
     AssignConversationRequest, EndConversationRequest, PauseQueueRequest, ReassignAgentRequest,
     Refusal, RequeueConversationRequest, ResumeQueueRequest, SetAgentStatusRequest,
-    SignOutAgentRequest, SupervisorServiceTransferConversationRequest,
+    SignOutAgentRequest, SupervisorServiceTransferConversationRequest, TakeOverRequest,
     UnquarantineConversationRequest, supervisor_service_transfer_conversation_request,
 };
 use types::ids::{ConversationId, IdError};
@@ -51,6 +51,20 @@ pub fn transfer(
         Some(Target::ToQueue(queue)) => name("to_queue", queue)?,
         None => return Err(field_invalid("target", IdError::Empty)),
     }
+    conversation(&request.conversation_id)
+}
+
+/// Validates a whisper or a barge and returns the conversation ID.
+pub fn message(conversation_id: &str, id: &str, text: &str) -> Result<ConversationId, Refusal> {
+    request_id(id)?;
+    super::text(text)?;
+    conversation(conversation_id)
+}
+
+/// Validates a request to take a conversation over and returns the conversation ID.
+pub fn take_over(request: &TakeOverRequest) -> Result<ConversationId, Refusal> {
+    request_id(&request.request_id)?;
+    audit_reason(&request.reason)?;
     conversation(&request.conversation_id)
 }
 

@@ -58,6 +58,9 @@ methods! {
     get_report(GetReportRequest) -> GetReportResponse;
     end_conversation(EndConversationRequest) -> EndConversationResponse;
     transfer_conversation(SupervisorServiceTransferConversationRequest) -> SupervisorServiceTransferConversationResponse;
+    whisper(WhisperRequest) -> WhisperResponse;
+    barge(BargeRequest) -> BargeResponse;
+    take_over(TakeOverRequest) -> TakeOverResponse;
     requeue_conversation(RequeueConversationRequest) -> RequeueConversationResponse;
     assign_conversation(AssignConversationRequest) -> AssignConversationResponse;
     unquarantine_conversation(UnquarantineConversationRequest) -> UnquarantineConversationResponse;
