@@ -147,7 +147,15 @@ fn convert_at_leader(call: &ForwardCall) -> Option<Result<Command, Refusal>> {
             return action_command(call.request::<AgentActionRequest>()?.action?);
         }
         EndConversationRequest::PATH => convert::end(call.request()?),
-        SupervisorServiceTransferConversationRequest::PATH => convert::transfer(call.request()?),
+        SupervisorServiceTransferConversationRequest::PATH => {
+            use supervisor_service_transfer_conversation_request::Target;
+            let mut transfer: SupervisorServiceTransferConversationRequest = call.request()?;
+            // The leader replaces a site with an agent. Both names have the same syntax.
+            if let Some(Target::ToSite(site)) = &transfer.target {
+                transfer.target = Some(Target::ToAgent(site.clone()));
+            }
+            convert::transfer(transfer)
+        }
         RequeueConversationRequest::PATH => convert::requeue(call.request()?),
         AssignConversationRequest::PATH => convert::assign(call.request()?),
         UnquarantineConversationRequest::PATH => convert::unquarantine(call.request()?),
@@ -173,7 +181,14 @@ fn convert_at_leader(call: &ForwardCall) -> Option<Result<Command, Refusal>> {
 }
 
 fn action_command(work: AgentSessionRequest) -> Option<Result<Command, Refusal>> {
-    let request = work.request?;
+    use transfer_conversation_request::Target;
+    let mut request = work.request?;
+    // The leader replaces a site with an agent. Both names have the same syntax.
+    if let agent_session_request::Request::Transfer(transfer) = &mut request
+        && let Some(Target::ToSite(site)) = &transfer.target
+    {
+        transfer.target = Some(Target::ToAgent(site.clone()));
+    }
     if let agent_session_request::Request::Hello(hello) = &request {
         return Some(convert::log_in(hello, SITE).map(Command::LogIn));
     }
