@@ -25,7 +25,6 @@ mod opening_hours;
 mod page_token;
 mod peer_cells;
 mod queue_position;
-mod recent_reads;
 mod reclassify;
 mod record_calls;
 mod remote_staffing;
@@ -59,7 +58,6 @@ use self::classify::SharedClassifier;
 use self::config_cache::ConfigCache;
 use self::opening_hours::OpeningHours;
 use self::peer_cells::PeerCells;
-use self::recent_reads::RecentReads;
 
 pub use agent_session::action_refused;
 pub use archive::query as archive_query;
@@ -102,7 +100,6 @@ pub struct LeaderHandler {
     classifier: Arc<ConfigCache<SharedClassifier>>,
     hook: Option<Arc<dyn IntakeHook>>,
     audit: Option<AuditLogSlot>,
-    audited_reads: Arc<RecentReads>,
     /// The clock used to evaluate opening hours.
     calendar: Arc<dyn WallClock>,
     /// The transaction of the call that is being handled.
@@ -119,7 +116,6 @@ impl LeaderHandler {
             handle,
             peers: None,
             audit: None,
-            audited_reads: Arc::default(),
             positions: Arc::default(),
             hours: Arc::default(),
             classifier: Arc::default(),

@@ -232,10 +232,6 @@ impl LeaderHandler {
         let Some(slot) = &self.audit else {
             return Ok(());
         };
-        let read = (principal.label(), conversation.id, call.method.clone());
-        if self.audited_reads.contains(&read) {
-            return Ok(());
-        }
         let log = slot.wait().await.upgrade();
         let event = AuditEvent {
             group: self.cell.0,
@@ -247,8 +243,6 @@ impl LeaderHandler {
         };
         // The log is gone only while the node shuts down.
         log.ok_or_else(|| not_leader(None))?.record(event).await;
-        // Only now, so that a canceled call cannot suppress the entry of the next one.
-        self.audited_reads.insert(read);
         Ok(())
     }
 

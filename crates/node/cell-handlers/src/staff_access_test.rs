@@ -120,24 +120,6 @@ async fn only_reads_by_staff_who_do_not_handle_the_conversation_are_audited() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn polling_is_audited_once_per_action() {
-    let mut node = TestCell::start().await;
-    let recorded = Arc::new(Recorded::default());
-    let log: Arc<dyn AuditLog> = recorded.clone();
-    let slot = Arc::new(SetOnce::new_with(Some(Arc::downgrade(&log))));
-    node.leader = node.leader.clone().with_audit_log(slot);
-    let (_ana, id) = assigned_to_ana(&node).await;
-    let mia = supervisor(&[], &[]);
-    for _ in 0..3 {
-        assert_eq!(refusal(&node, &mia, transcript(&id)).await, None);
-        let conversation_id = id.clone();
-        let get = GetConversationRequest { conversation_id };
-        assert_eq!(refusal(&node, &mia, get).await, None);
-    }
-    assert_eq!(recorded.0.lock().unwrap().len(), 2);
-}
-
-#[tokio::test(start_paused = true)]
 async fn limited_supervisor_sees_only_their_sites_and_queues() {
     let node = TestCell::start().await;
     let (_ana, id) = assigned_to_ana(&node).await;
