@@ -14,12 +14,14 @@ mod replay;
 mod routing;
 mod supervisor;
 mod tools;
+mod wallboard;
 mod webhook;
 
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
+pub use self::wallboard::{ThresholdsArgs, WallboardArgs, WallboardCommand};
 pub use agent::{AgentArgs, AgentCommand, AgentMoveArgs, AgentSignOutArgs};
 pub use cli_kit::OutputFormat;
 pub use cluster::{
@@ -40,8 +42,8 @@ pub use routing::{
     ShiftCommand,
 };
 pub use supervisor::{
-    AgentSetArgs, AssignArgs, ConversationActionArgs, IdempotencyArgs, QueueActionArgs,
-    TransferArgs,
+    AgentSetArgs, AssignArgs, ConversationActionArgs, ConversationMessageArgs, IdempotencyArgs,
+    QueueActionArgs, TransferArgs,
 };
 pub use tools::{
     CompletionArgs, ConfigArgs, ConfigCommand, HistoricalReportArgs, LogArgs, LogCommand, ManArgs,
@@ -124,6 +126,8 @@ pub enum Command {
     Routing(RoutingConfigArgs),
     /// Evaluate the classifier that predicts the intent of customer messages.
     Intents(IntentsArgs),
+    /// Show the key figures and alerts, and set the alert thresholds.
+    Wallboard(WallboardArgs),
     /// List, pause and resume queues.
     Queue(QueueArgs),
     /// Monitor agents and change their status or assignment.
@@ -505,7 +509,13 @@ pub enum ConversationCommand {
         #[command(flatten)]
         conn: ConnectionArgs,
     },
-    /// Transfer a conversation to a queue or an agent.
+    /// Send the agent an internal note that the customer never sees.
+    Whisper(ConversationMessageArgs),
+    /// Send a message that both the customer and the agent see.
+    Barge(ConversationMessageArgs),
+    /// Offer a conversation to your own agent, who must be signed in and ready.
+    TakeOver(ConversationActionArgs),
+    /// Transfer a conversation to a queue, an agent or a site.
     Transfer(TransferArgs),
     /// Remove a conversation from its agent and return it to its original queue position.
     Requeue(ConversationActionArgs),
@@ -604,7 +614,7 @@ mod tests {
             .map(clap::Command::get_name)
             .collect();
         let expected = "dev init serve join token key recover login logout whoami context user \
-         api-key secret status verify preflight routing intents queue agent shift \
+         api-key secret status verify preflight routing intents wallboard queue agent shift \
          conversation canned-reply team-chat site node spool layout drill cell replay webhook event config \
          log whatif report audit support-bundle completion man version";
         assert_eq!(names.join(" "), expected);

@@ -16,6 +16,7 @@ mod cross_cell;
 mod customer;
 mod customer_access;
 mod direct_transfer;
+mod interventions;
 mod last_agent;
 mod lists;
 mod locator;
@@ -29,6 +30,7 @@ mod record_calls;
 mod remote_staffing;
 mod routing_hook;
 mod session_view;
+mod site_transfer;
 mod staff_access;
 mod staff_scope;
 mod stats_source;
@@ -64,7 +66,7 @@ pub use opening_hours::refusal_if_closed;
 pub use page_token::PageCursor;
 pub(crate) use queue_position::QueuePositions;
 pub use queue_position::{EWT_PREDICTIONS, EwtAccuracy};
-pub use staff_access::{AuditLogSlot, acts_as_self};
+pub use staff_access::{AuditLogSlot, actor_name, acts_as_self};
 pub use staff_scope::StaffScope;
 pub use stats_source::{LocalStats, StatsSource};
 
@@ -75,7 +77,9 @@ pub static HANDLERS: LazyLock<Handlers<LeaderHandler>> = LazyLock::new(|| {
         calls::declare,
         calls::declare_supervisor_actions,
         cross_cell::declare,
+        interventions::declare,
         lists::declare,
+        site_transfer::declare,
         transcript::declare,
         record_calls::declare,
     ])
@@ -257,6 +261,8 @@ mod agent_session_test;
 mod customer_access_test;
 #[cfg(test)]
 mod intake_test;
+#[cfg(test)]
+mod interventions_test;
 #[cfg(test)]
 mod large_conversation_test;
 #[cfg(test)]
