@@ -1,5 +1,9 @@
 //! Generates the service's messages.
 
 fn main() -> proto_build::Result<()> {
-    proto_build::public_package("antiphon.console.v1", &[]).map(drop)
+    // A release build embeds the pages, so it must notice new files.
+    if !cfg!(debug_assertions) {
+        println!("cargo::rerun-if-changed=ui");
+    }
+    proto_build::public_package("antiphon.console.v1", &["antiphon.console.store.v1"]).map(drop)
 }

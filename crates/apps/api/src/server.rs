@@ -29,6 +29,7 @@ use self::gate::GateLayer;
 pub(crate) use self::rpcs::receive_limit;
 use crate::edge::Edge;
 
+pub use self::cors::OriginPolicy;
 pub use self::gate::AccessControl;
 
 /// An error building the routes, caused by an invalid embedded protobuf schema.
@@ -43,7 +44,7 @@ pub enum RoutesError {
 }
 
 /// Builds the routes for all services of the API listener. `methods` holds the unary RPCs, and
-/// `origins` lists the browser origins that may call them.
+/// `origins` decides which browser origins may call them.
 ///
 /// # Errors
 ///
@@ -52,7 +53,7 @@ pub fn routes(
     edge: &Edge,
     methods: &MethodTable,
     health: &Health,
-    origins: &[String],
+    origins: OriginPolicy,
     access: AccessControl,
 ) -> Result<Routes, RoutesError> {
     let health = health.service();

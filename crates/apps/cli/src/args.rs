@@ -16,6 +16,7 @@ mod supervisor;
 mod tools;
 mod wallboard;
 mod webhook;
+mod widget;
 
 use std::path::PathBuf;
 
@@ -50,6 +51,7 @@ pub use tools::{
     ReportByArg, ReportOutput, SupportBundleArgs, WhatifArgs,
 };
 pub use webhook::{EventArgs, EventCommand, WebhookAddArgs, WebhookArgs, WebhookCommand};
+pub use widget::{WidgetArgs, WidgetCommand, WidgetSetArgs};
 
 use crate::contexts::Token;
 
@@ -154,6 +156,8 @@ pub enum Command {
     Cell(CellArgs),
     /// Replay recorded conversations through a cluster and verify the stored transcripts.
     Replay(ReplayArgs),
+    /// Configure the chat widget of a channel account.
+    Widget(WidgetArgs),
     /// Manage the webhooks that send business events to other systems.
     Webhook(WebhookArgs),
     /// Follow business events, such as conversations that open and close.
@@ -615,7 +619,7 @@ mod tests {
             .collect();
         let expected = "dev init serve join token key recover login logout whoami context user \
          api-key secret status verify preflight routing intents wallboard queue agent shift \
-         conversation canned-reply team-chat site node spool layout drill cell replay webhook event config \
+         conversation canned-reply team-chat site node spool layout drill cell replay widget webhook event config \
          log whatif report audit support-bundle completion man version";
         assert_eq!(names.join(" "), expected);
     }

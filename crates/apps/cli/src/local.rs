@@ -72,6 +72,8 @@ pub fn init(mut args: InitArgs) -> Result<Exit, CliError> {
     print_join_steps(&layered.config);
     let data = Path::new(&layered.config.node.data_dir);
     let setup_token = production.block_on(server::setup_token(&production.env(), data))?;
+    let console = layered.config.public_url(layered.config.listen.api);
+    eprintln!("to finish in a browser, open {console}/setup and enter the setup token below");
     eprintln!(
         "create the first admin, which works once: antiphon user add NAME --role admin --setup-token {setup_token}"
     );

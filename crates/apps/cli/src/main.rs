@@ -54,6 +54,7 @@ mod verify;
 mod wallboard;
 mod webhook;
 mod whatif;
+mod widget;
 mod wrong_port;
 
 use std::process::ExitCode;
@@ -189,6 +190,7 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
         Command::CannedReply(args) => canned_reply::run(args).await,
         Command::TeamChat(args) => team_chat::run(args).await,
         Command::Wallboard(args) => wallboard::run(args).await,
+        Command::Widget(args) => widget::run(args).await,
         Command::Webhook(args) => webhook::run(args, terminal).await,
         Command::Event(args) => event::run(args).await,
         Command::Log(args) => log::run(args).await,

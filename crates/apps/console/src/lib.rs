@@ -1,6 +1,35 @@
 //! Serves the web console and the chat widget.
+//!
+//! The pages are the files under `ui/`. Release builds embed them, and debug builds read them from
+//! the source tree on each request. They use only the public API.
+//!
+//! | Module | Contents |
+//! | --- | --- |
+//! | `routes`, `files` | The HTTP routes, their security headers, and the files that they return. |
+//! | `origins` | The public URLs of the nodes, and the browser origins that may call the API. |
+//! | `editor` | `ConfigEditorService`. |
+//!
+//! Invariant: serving a page or `GetConsoleInfo` reads only this node's replica of the control group,
+//! so it needs no quorum.
 
+#[cfg(test)]
+mod console_test;
+mod editor;
+#[cfg(test)]
+mod editor_test;
+mod files;
+mod origins;
+mod routes;
+
+use std::sync::Arc;
+
+use requests::methods::Handlers;
 use service_kit::{Registry, ServiceContext};
+use topology::ControlState;
+use types::ids::SiteId;
+use widget::Widgets;
+
+pub use routes::add_routes;
 
 /// The service's public API.
 #[allow(missing_docs, clippy::all, reason = "generated code")]
@@ -8,7 +37,93 @@ pub mod v1 {
     include!(concat!(env!("OUT_DIR"), "/antiphon.console.v1.rs"));
 }
 
-/// Adds the service to a node.
-pub fn register(_context: &ServiceContext, registry: &mut Registry) {
+#[allow(clippy::all, reason = "generated code")]
+mod stored {
+    include!(concat!(env!("OUT_DIR"), "/antiphon.console.store.v1.rs"));
+}
+
+/// The node that serves the console.
+pub struct LocalNode {
+    /// The node's ID.
+    pub id: u64,
+    /// The ID of the node's site.
+    pub site: String,
+    /// The advertised `host:port` of the API.
+    pub api_address: String,
+    /// The origin at which browsers reach the node.
+    pub public_url: String,
+    /// True if the node accepts the well-known credentials of `antiphon dev`.
+    pub dev_credentials: bool,
+    /// Returns the state of the node's replica of the control group.
+    pub control: Box<dyn Fn() -> Arc<ControlState> + Send + Sync>,
+}
+
+/// The console's state on one node.
+pub struct Console {
+    context: ServiceContext,
+    node: LocalNode,
+    widgets: Arc<Widgets>,
+    files: files::Files,
+}
+
+/// Adds the service to a node, and starts to publish the node's public URL.
+pub fn register(
+    context: &ServiceContext,
+    registry: &mut Registry,
+    node: LocalNode,
+    widgets: Arc<Widgets>,
+) -> Arc<Console> {
+    tracing::info!(url = node.public_url, "serving the web console");
+    let console = Arc::new(Console {
+        context: context.clone(),
+        node,
+        widgets,
+        files: files::Files::default(),
+    });
     registry.methods.add_schema(&v1::SCHEMA);
+    let handlers = Handlers::new(&[declare]);
+    registry.methods.add_local(handlers, console.clone());
+    let publishing = origins::publish(console.clone());
+    context.env.edge.spawn("public URL", publishing).detach();
+    console
+}
+
+fn declare(handlers: &mut Handlers<Arc<Console>>) {
+    handlers.add::<v1::GetConsoleInfoRequest>(|console, _, _| {
+        Box::pin(async move { Ok(console.info()) })
+    });
+    handlers.add::<v1::EditRoutingConfigRequest>(|console, request, _| {
+        let request = request.clone();
+        let compute = &console.context.env.compute;
+        Box::pin(compute.run(move || editor::edit(&request)))
+    });
+}
+
+impl Console {
+    fn info(&self) -> v1::GetConsoleInfoResponse {
+        let state = (self.node.control)();
+        let site_name = |site: &str| {
+            let sites = &state.routing_configs.last()?.config.sites;
+            let name = &sites.get(&SiteId::new(site).ok()?)?.display_name;
+            (!name.is_empty()).then(|| name.clone())
+        };
+        let endpoint = |(site, url): (String, String)| v1::PublicEndpoint {
+            site_name: site_name(&site).unwrap_or_else(|| site.clone()),
+            site,
+            url,
+        };
+        let dev = self.node.dev_credentials;
+        let sso_enabled = !self.context.config.borrow().oidc.issuer.is_empty();
+        v1::GetConsoleInfoResponse {
+            endpoints: self.public_urls().into_iter().map(endpoint).collect(),
+            site: self.node.site.clone(),
+            sso_enabled,
+            // A replica that is still empty cannot tell. `antiphon dev` has a sample admin.
+            needs_first_admin: !dev
+                && state.cluster.is_some()
+                && auth::needs_first_admin(&self.context.store.local_control()),
+            dev,
+            wall_ms: self.context.env.clock.now_ms(),
+        }
+    }
 }

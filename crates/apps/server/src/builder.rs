@@ -514,14 +514,7 @@ async fn serve_clients(
     let age = Duration::from_secs(config.limits.connection_age_s);
     let callers = ListenerRole::Clients(ServiceSet {
         metrics: Some(rpc.clone()),
-        routes: api::routes(
-            &edge,
-            &methods,
-            &health,
-            &config.cors.allowed_origins,
-            access_control(config, env, features),
-        )
-        .map_err(|error| NodeError::Routes(error.into()))?,
+        routes: client_routes((config, env), (&edge, &methods, &health), features)?,
         executor: env.edge.clone(),
     });
     let bounds =
@@ -535,6 +528,40 @@ async fn serve_clients(
         rpc,
         dispatcher: crate::services::connect(features, &edge, &methods),
     })
+}
+
+/// Returns the routes of the API port: the RPCs and the web pages.
+fn client_routes(
+    (config, env): (&Config, &Env),
+    (edge, methods, health): (&Edge, &MethodTable, &Health),
+    features: &Services,
+) -> Result<Routes, NodeError> {
+    let console = features.console.clone();
+    let origins: api::OriginPolicy =
+        Arc::new(move |origin, host| console.allows_origin(origin, host));
+    let access = access_control(config, env, features);
+    let rpcs = api::routes(edge, methods, health, origins, access)
+        .map_err(|error| NodeError::Routes(error.into()))?;
+    let router = web_console::add_routes(rpcs.into_axum_router(), &features.console);
+    Ok(Routes::from(router).prepare())
+}
+
+/// Returns what the web console and the chat widget need to know about the node and the cluster.
+fn console_inputs(
+    (config, deps): (&Config, &NodeDeps),
+    (identity, control): (&NodeIdentity, &ControlPlane),
+    (addresses, advertised): (&ListenAddresses, &AdvertisedAddresses),
+) -> (web_console::LocalNode, RoutingConfigWatch) {
+    let state = control.state.clone();
+    let node = web_console::LocalNode {
+        id: identity.node_id,
+        site: identity.site.clone(),
+        api_address: advertised.api.clone(),
+        public_url: config.public_url(addresses.api),
+        dev_credentials: deps.mode.dev_credentials,
+        control: Box::new(move || state.latest()),
+    };
+    (node, control.routing_config.clone())
 }
 
 fn access_control(config: &Config, env: &Env, features: &Services) -> AccessControl {
@@ -601,8 +628,9 @@ pub(crate) async fn build_node(
     let context = service_context(env, (&storage, &deps), (&control, &inner), stop.token());
     let keys = connect_keys(&storage, (&control, &inner), &context);
     let peer = serve_peers(env, peer_port, &control, (&inner, keys.clone()));
-    let features =
-        crate::services::start(&context, keys.clone(), deps.mode.dev_credentials).await?;
+    let addresses = (&listeners.addresses, &listeners.advertised);
+    let console = console_inputs((config, &deps), (&storage.identity, &control), addresses);
+    let features = crate::services::start(&context, keys.clone(), console).await?;
     let client_services = serve_clients(
         (config, env),
         listeners.api,

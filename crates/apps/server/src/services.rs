@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use api::Edge;
 use cluster_keys::KeyHost;
-use control_state::ControlStateWatch;
+use control_state::{ControlStateWatch, RoutingConfigWatch};
 use ports::{AuditLog, Authenticator, CallResult};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::internal;
 use requests::methods::MethodTable;
 use service_kit::{ApiClient, ClusterView, Dispatcher, Registry, Runner, ServiceContext};
 use types::routing_config::RoutingConfig;
+use web_console::{Console, LocalNode};
 
 /// What the services provide to the rest of the node.
 pub(crate) struct Services {
@@ -21,6 +22,8 @@ pub(crate) struct Services {
     pub(crate) api: ApiClient,
     pub(crate) authenticator: Arc<dyn Authenticator>,
     pub(crate) audit: Arc<dyn AuditLog>,
+    /// The web pages, and the browser origins that may call the API.
+    pub(crate) console: Arc<Console>,
     pub(crate) runner: Arc<Runner>,
     pub(crate) metrics: telemetry::metrics::Registry,
 }
@@ -29,7 +32,7 @@ pub(crate) struct Services {
 pub(crate) async fn start(
     context: &ServiceContext,
     keys: Arc<dyn KeyHost>,
-    dev_credentials: bool,
+    (node, routing_config): (LocalNode, RoutingConfigWatch),
 ) -> io::Result<Services> {
     let mut registry = Registry::default();
     let audit = audit::register(context, &mut registry).await?;
@@ -40,14 +43,14 @@ pub(crate) async fn start(
     };
     let deps = auth::AuthDeps {
         audit: audit.clone(),
-        dev_credentials,
+        dev_credentials: node.dev_credentials,
         is_staying: Arc::new(is_staying),
     };
     let authenticator = auth::register(context, &mut registry, deps).await?;
     cluster_keys::register(context, &mut registry, keys);
     webhooks::register(context, &mut registry).await?;
-    web_console::register(context, &mut registry);
-    widget::register(context, &mut registry);
+    let widgets = widget::register(context, &mut registry, routing_config);
+    let console = web_console::register(context, &mut registry, node, widgets);
     let staff = auth::staff_directory(context);
     desk::register(context, &mut registry, staff.clone());
     team_chat::register(context, &mut registry, staff);
@@ -57,6 +60,7 @@ pub(crate) async fn start(
         api: context.api.clone(),
         authenticator,
         audit,
+        console,
         runner: Runner::start(context, registry.workers, registry.timers),
         metrics: registry.metrics,
     })

@@ -5,7 +5,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 /// Maximum length of an address in bytes. The control group stores no longer address.
-const ADDRESS_BYTES_MAX: usize = 256;
+pub(crate) const ADDRESS_BYTES_MAX: usize = 256;
 
 /// Returns the reason why no connection to `text` can ever succeed, if there is one.
 pub(crate) fn dial_problem(text: &str) -> Option<&'static str> {
@@ -61,6 +61,17 @@ pub fn is_loopback_address(text: &str) -> bool {
         Ok(address) => address.ip().to_canonical().is_loopback(),
         Err(_) => localhost_port(text).is_some(),
     }
+}
+
+/// Returns the origin of the address `host:port`, spelled as browsers send it.
+#[must_use]
+pub fn origin_of(address: &str, is_tls: bool) -> String {
+    let (scheme, default_port) = match is_tls {
+        true => ("https", ":443"),
+        false => ("http", ":80"),
+    };
+    let host = address.strip_suffix(default_port).unwrap_or(address);
+    format!("{scheme}://{}", host.to_ascii_lowercase())
 }
 
 fn localhost_port(text: &str) -> Option<u16> {

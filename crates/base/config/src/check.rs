@@ -6,7 +6,7 @@
 use std::fmt;
 use std::net::SocketAddr;
 
-use crate::address::{dial_problem, ip_problem};
+use crate::address::{ADDRESS_BYTES_MAX, dial_problem, ip_problem};
 use crate::{Config, keys, log_filter, security};
 
 /// The valid values of `cluster.profile`.
@@ -130,13 +130,16 @@ fn check_addresses(config: &Config, found: &mut Vec<ConfigProblem>) {
 }
 
 fn check_origins(config: &Config, found: &mut Vec<ConfigProblem>) {
-    for origin in &config.cors.allowed_origins {
+    let allowed = config.cors.allowed_origins.iter();
+    let allowed = allowed.map(|origin| ("cors.allowed_origins", origin));
+    let public = Some(("listen.public_url", &config.listen.public_url));
+    for (key, origin) in allowed.chain(public.filter(|(_, url)| !url.is_empty())) {
         if !is_origin(origin) {
             let message = format!(
                 "\"{origin}\" is not a valid origin; use https://host or https://host:port in \
                  lowercase, without the default port or a path"
             );
-            push(found, "cors.allowed_origins", message);
+            push(found, key, message);
         }
     }
 }
@@ -224,7 +227,8 @@ fn same_port(a: SocketAddr, b: SocketAddr) -> bool {
 
 /// Returns true if `text` is an origin exactly as browsers serialize it. Any other spelling would
 /// never match a request.
-fn is_origin(text: &str) -> bool {
+#[must_use]
+pub fn is_origin(text: &str) -> bool {
     let Some((scheme, host)) = text.split_once("://") else {
         return false;
     };
@@ -238,7 +242,9 @@ fn is_origin(text: &str) -> bool {
         true => is_host_and_port(host) && !host.ends_with(default_port),
         false => is_host_and_port(&format!("{host}:1")),
     };
-    is_valid_host && !text.bytes().any(|byte| byte.is_ascii_uppercase())
+    is_valid_host
+        && host.len() <= ADDRESS_BYTES_MAX
+        && !text.bytes().any(|byte| byte.is_ascii_uppercase())
 }
 
 fn is_host_and_port(text: &str) -> bool {

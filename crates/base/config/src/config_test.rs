@@ -499,3 +499,19 @@ fn node_recognizes_its_own_addresses() {
         assert!(!listen.is_own_address(other), "{other}");
     }
 }
+
+#[test]
+fn public_url_defaults_to_the_advertised_address() {
+    let mut config = Config::default();
+    let bound = "127.0.0.1:4321".parse().unwrap();
+    assert_eq!(config.public_url(bound), "http://127.0.0.1:4321");
+    config.listen.advertise_api = "Fra.example:443".to_owned();
+    config.tls.api = "cluster".to_owned();
+    assert_eq!(config.public_url(bound), "https://fra.example");
+    config.listen.public_url = "https://chat.example".to_owned();
+    assert_eq!(config.public_url(bound), "https://chat.example");
+    assert_eq!(
+        problem_keys(|config| config.listen.public_url = "https://a.example/desk".to_owned()),
+        ["listen.public_url"]
+    );
+}

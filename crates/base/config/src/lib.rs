@@ -40,8 +40,8 @@ use std::net::{AddrParseError, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
-pub use address::is_loopback_address;
-pub use check::ConfigProblem;
+pub use address::{is_loopback_address, origin_of};
+pub use check::{ConfigProblem, is_origin};
 pub use layers::{ConfigError, ConfigOrigin, ConfigSources, KeyChange, LayeredConfig};
 pub use live::{ConfigLoader, LiveConfig, ReloadResult};
 pub use sections::*;
@@ -160,6 +160,18 @@ impl Config {
             return format!("{}-n1", self.site.name);
         }
         self.node.name.clone()
+    }
+
+    /// Returns the origin at which browsers reach the node whose API listens on `bound`.
+    #[must_use]
+    pub fn public_url(&self, bound: SocketAddr) -> String {
+        let listen = &self.listen;
+        let is_tls = self.tls.api_mode() != ApiTlsMode::Plain;
+        match (listen.public_url.as_str(), listen.advertise_api.as_str()) {
+            ("", "") => origin_of(&bound.to_string(), is_tls),
+            ("", advertised) => origin_of(advertised, is_tls || self.tls.api == "proxy"),
+            (url, _) => url.to_owned(),
+        }
     }
 
     /// Returns the default configuration as commented TOML, as printed by `antiphon config

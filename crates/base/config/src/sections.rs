@@ -62,6 +62,10 @@ crate::keys::declare! {
         advertise_api: String = String::new();
         /// The `host:port` that other nodes use to reach `peer`. Defaults to the `peer` address.
         advertise_peer: String = String::new();
+        /// The origin at which browsers reach this node or its site's load balancer, for example
+        /// `https://fra.example.com`. The web console and the chat widget fail over between the
+        /// public URLs of all nodes. Defaults to the advertised API address.
+        public_url: String = String::new();
     }
 
     /// TLS for clients and between nodes.
@@ -153,8 +157,9 @@ crate::keys::declare! {
     /// Browser access to the API.
     cors: CorsConfig {
         /// The browser origins that may call the API, exactly as browsers send them, for example
-        /// `["https://desk.example"]`. All other origins are rejected, so an arbitrary web page
-        /// cannot call the API. Non-browser clients are not affected.
+        /// `["https://desk.example"]`. The cluster's own pages are always allowed. All other origins
+        /// are rejected, so an arbitrary web page cannot call the API. Non-browser clients are not
+        /// affected.
         allowed_origins: Vec<String> = Vec::new();
     }
 

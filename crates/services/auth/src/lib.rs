@@ -51,6 +51,7 @@ pub use api_keys::SCOPES;
 pub use directory::staff_directory;
 pub use samples::{SAMPLE_USERS, SampleUser};
 pub use tokens::{recovery_token, setup_token};
+pub use users::needs_first_admin;
 
 /// The service's public API.
 #[allow(missing_docs, clippy::all, reason = "generated code")]

@@ -286,6 +286,11 @@ async fn add(
         .await
 }
 
+/// Returns true if the cluster has never had an admin, according to a replica of the control group.
+pub fn needs_first_admin(control: &service_kit::Snapshot) -> bool {
+    matches!(control.get::<SetupDone>(SETUP_ID), Ok(None))
+}
+
 async fn create_first_admin(
     auth: &Auth,
     request: &v1::CreateFirstAdminRequest,

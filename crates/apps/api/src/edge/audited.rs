@@ -37,6 +37,7 @@ const TARGET_FIELDS: &[&str] = &[
     "node",
     "site",
     "cell",
+    "account",
     URL_FIELD,
 ];
 /// The field of which only the origin is recorded, because the rest of a URL can hold a secret.

@@ -9,7 +9,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures::future::{self, Either, Ready};
-use tonic::codegen::http::header::{HeaderName, HeaderValue, ORIGIN};
+use tonic::codegen::http::header::{HOST, HeaderName, ORIGIN};
 use tonic::codegen::http::{Method, Request, Response, StatusCode};
 use tower::{Layer, Service};
 use tower_http::cors::{self, AllowHeaders, AllowOrigin, Cors, CorsLayer};
@@ -32,27 +32,28 @@ const PREFLIGHT_MAX_AGE: Duration = Duration::from_secs(7_200);
 const FORBIDDEN_BODY: &str =
     "this origin is not allowed; add it to cors.allowed_origins in the node configuration\n";
 
+/// Decides whether a browser may call the API. The arguments are the request's origin and the host
+/// that it was sent to, which is empty if the request names none.
+pub type OriginPolicy = Arc<dyn Fn(&str, &str) -> bool + Send + Sync>;
+
 /// A layer that applies CORS for allowed origins and rejects all other origins.
 #[derive(Clone)]
 pub(super) struct OriginFilterLayer {
-    allowed: Arc<[HeaderValue]>,
+    is_allowed: OriginPolicy,
     cors: CorsLayer,
 }
 
 impl OriginFilterLayer {
-    /// Creates the layer. `origins` must be in the form that browsers send. Entries that are not
-    /// valid header values can never match and are ignored.
-    pub(super) fn new(origins: &[String]) -> Self {
-        let allowed = origins.iter().map(|origin| HeaderValue::from_str(origin));
-        let allowed: Arc<[HeaderValue]> = allowed.filter_map(Result::ok).collect();
+    pub(super) fn new(is_allowed: OriginPolicy) -> Self {
+        // Only requests from allowed origins reach this layer.
         let cors = CorsLayer::new()
-            .allow_origin(AllowOrigin::list(allowed.to_vec()))
+            .allow_origin(AllowOrigin::mirror_request())
             .allow_methods([Method::POST])
             .allow_headers(AllowHeaders::mirror_request())
             .allow_private_network(true)
             .expose_headers(EXPOSED_HEADERS)
             .max_age(PREFLIGHT_MAX_AGE);
-        Self { allowed, cors }
+        Self { is_allowed, cors }
     }
 }
 
@@ -61,17 +62,17 @@ impl<S: Clone> Layer<S> for OriginFilterLayer {
 
     fn layer(&self, inner: S) -> OriginFilter<S> {
         OriginFilter {
-            allowed: self.allowed.clone(),
+            is_allowed: self.is_allowed.clone(),
             with_cors: self.cors.layer(inner.clone()),
             without_cors: inner,
         }
     }
 }
 
-/// A service that enforces the list of allowed origins.
+/// A service that enforces an [`OriginPolicy`].
 #[derive(Clone)]
 pub(super) struct OriginFilter<S> {
-    allowed: Arc<[HeaderValue]>,
+    is_allowed: OriginPolicy,
     with_cors: Cors<S>,
     without_cors: S,
 }
@@ -99,7 +100,12 @@ where
         let Some(origin) = request.headers().get(ORIGIN) else {
             return Either::Left(self.without_cors.call(request));
         };
-        if self.allowed.contains(origin) {
+        let host = match request.uri().authority() {
+            Some(authority) => Some(authority.as_str()),
+            None => (request.headers().get(HOST)).and_then(|host| host.to_str().ok()),
+        };
+        let is_allowed = |origin| (self.is_allowed)(origin, host.unwrap_or_default());
+        if origin.to_str().is_ok_and(is_allowed) {
             return Either::Right(Either::Left(self.with_cors.call(request)));
         }
         tracing::debug!(

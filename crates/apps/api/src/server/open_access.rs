@@ -13,7 +13,7 @@ use tonic::codegen::http::{HeaderValue, Request};
 use tonic::service::{AxumBody, Routes};
 use tower::util::MapRequestLayer;
 
-use super::{AccessControl, routes};
+use super::{AccessControl, OriginPolicy, routes};
 use crate::edge::Edge;
 
 /// Accepts every token as a built-in admin's.
@@ -42,6 +42,8 @@ pub(crate) async fn admin_routes(edge: &Edge, origins: &[String]) -> Routes {
         executor: Executor::new("test", tokio::runtime::Handle::current()),
     };
     let (methods, health) = (edge.full_method_table(), Health::new().await);
+    let allowed = origins.to_vec();
+    let origins: OriginPolicy = Arc::new(move |origin, _| allowed.iter().any(|it| it == origin));
     let routes = routes(edge, &methods, &health, origins, access);
     let sign = MapRequestLayer::new(|mut request: Request<AxumBody>| {
         let token = HeaderValue::from_static("Bearer admin");

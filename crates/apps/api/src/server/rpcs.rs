@@ -24,6 +24,9 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::edge::{Edge, Responses, stats_stream};
 
+/// The other service whose requests contain a whole routing configuration.
+const CONFIG_EDITOR_SERVICE: &str = "antiphon.console.v1.ConfigEditorService";
+
 /// Adds a route for each method in the table and for each stream.
 pub(super) fn add_routes(mut router: AxumRouter, edge: &Edge, methods: &MethodTable) -> AxumRouter {
     for method in methods.iter() {
@@ -59,7 +62,8 @@ pub(super) fn add_routes(mut router: AxumRouter, edge: &Edge, methods: &MethodTa
 
 /// Returns the maximum size in bytes of a request to the RPC at `path`.
 pub(crate) fn receive_limit(path: &str) -> usize {
-    match path.trim_start_matches('/').starts_with(CLUSTER_SERVICE) {
+    let path = path.trim_start_matches('/');
+    match path.starts_with(CLUSTER_SERVICE) || path.starts_with(CONFIG_EDITOR_SERVICE) {
         true => limits::RECEIVE_CLUSTER_BYTES_MAX,
         false => limits::RECEIVE_BYTES_MAX,
     }

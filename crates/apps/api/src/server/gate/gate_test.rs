@@ -76,7 +76,14 @@ impl TestNode {
             executor: Executor::new("test", tokio::runtime::Handle::current()),
         };
         let (methods, health) = (edge.full_method_table(), Health::new().await);
-        let routes = crate::routes(&edge, &methods, &health, &[], access).unwrap();
+        let routes = crate::routes(
+            &edge,
+            &methods,
+            &health,
+            std::sync::Arc::new(|_, _| false),
+            access,
+        )
+        .unwrap();
         Self {
             edge,
             deps,

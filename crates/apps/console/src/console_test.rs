@@ -1,0 +1,94 @@
+//! Tests for the routes, the allowed origins and the published URL.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::{Request, StatusCode, request};
+use axum::response::Response;
+use service_kit::{Registry, testing};
+use tokio::sync::watch;
+use tower::ServiceExt as _;
+
+use crate::stored::PublicUrl;
+use crate::{Console, LocalNode, add_routes, register};
+
+fn start(dev_credentials: bool) -> (Arc<Console>, Arc<testing::MemoryStore>) {
+    let (context, memory) = testing::context(platform::memory::env(1), config::Config::default());
+    let mut registry = Registry::default();
+    let widgets = widget::register(&context, &mut registry, watch::channel(None).1);
+    let node = LocalNode {
+        id: 1,
+        site: "fra".to_owned(),
+        api_address: "10.0.0.1:7400".to_owned(),
+        public_url: "http://127.0.0.1:7400".to_owned(),
+        dev_credentials,
+        control: Box::new(Arc::default),
+    };
+    (register(&context, &mut registry, node, widgets), memory)
+}
+
+async fn send(request: request::Builder) -> Response {
+    let router = add_routes(axum::Router::new(), &start(false).0);
+    let request = request.body(Body::empty()).unwrap();
+    router.oneshot(request).await.unwrap()
+}
+
+#[tokio::test]
+async fn console_cannot_be_framed_and_connects_only_to_the_cluster() {
+    let page = send(Request::get("/settings/queues")).await;
+    assert_eq!(page.status(), StatusCode::OK);
+    let policy = page.headers()["content-security-policy"].to_str().unwrap();
+    assert!(policy.contains("connect-src 'self' http://127.0.0.1:7400 http://localhost:7400;"));
+    assert!(policy.ends_with("frame-ancestors 'none'"));
+    let home = send(Request::get("/")).await;
+    assert_eq!(home.headers()["location"], "/sign-in");
+}
+
+#[tokio::test]
+async fn assets_are_compressed_and_revalidated() {
+    let request = || Request::get("/assets/favicon.svg").header("accept-encoding", "br, gzip");
+    let first = send(request()).await;
+    assert_eq!(first.headers()["content-type"], "image/svg+xml");
+    assert_eq!(first.headers()["content-encoding"], "gzip");
+    let second = send(request().header("if-none-match", &first.headers()["etag"])).await;
+    assert_eq!(second.status(), StatusCode::NOT_MODIFIED);
+}
+
+#[tokio::test]
+async fn html_files_other_directories_and_unknown_widgets_are_not_served() {
+    for path in [
+        "/assets/console.html",
+        "/assets/../ui/favicon.svg",
+        "/assets//etc/motd.txt",
+        "/widget?account=web",
+    ] {
+        let status = send(Request::get(path)).await.status();
+        assert_eq!(status, StatusCode::NOT_FOUND, "{path}");
+    }
+}
+
+#[tokio::test]
+async fn rebound_host_name_cannot_use_dev_credentials() {
+    let (dev, production) = (start(true).0, start(false).0);
+    assert!(production.allows_origin("https://a.example", "a.example"));
+    assert!(!production.allows_origin("https://b.example", "a.example"));
+    assert!(!dev.allows_origin("http://a.example:7400", "a.example:7400"));
+    assert!(dev.allows_origin("http://[::1]:9000", "[::1]:9000"));
+    assert!(dev.allows_origin("http://localhost:7400", "127.0.0.1:7410"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn public_url_is_published_once_the_quorum_returns() {
+    let (console, memory) = start(false);
+    memory.groups[0].set_quorum(false);
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert_eq!(console.info().endpoints[0].url, "http://127.0.0.1:7400");
+    memory.groups[0].set_quorum(true);
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    let published = console.context.store.local_control().get::<PublicUrl>("1");
+    assert_eq!(
+        published.unwrap().unwrap().value.url,
+        "http://127.0.0.1:7400"
+    );
+}

@@ -1,0 +1,89 @@
+//! Tests for editing a routing configuration.
+
+use proto_api::v1::{ErrorReason, Refusal};
+
+use crate::editor::edit;
+use crate::v1::{ConfigEdit, EditRoutingConfigRequest};
+
+const FILE: &str = r#"# Queues
+
+# Billing.
+[queue.billing]
+waiting_max = 5 # small
+skills = { tax = 1 }
+
+# Rules
+
+# German.
+[[intake]]
+language = "de"
+
+# English.
+[[intake]]
+language = "en"
+"#;
+
+fn edited(toml: &str, path: &str, value_json: &str) -> Result<String, Refusal> {
+    let edits = vec![ConfigEdit {
+        path: path.split('.').map(str::to_owned).collect(),
+        value_json: value_json.to_owned(),
+    }];
+    let toml = toml.to_owned();
+    edit(&EditRoutingConfigRequest { toml, edits }).map(|response| response.toml)
+}
+
+#[test]
+fn replacing_a_table_changes_only_the_values_that_differ() {
+    let queue = r#"{"waiting_max": 9, "skills": {"tax": 1, "law": 2}}"#;
+    let expected = FILE
+        .replace("= 5", "= 9")
+        .replace("tax = 1", "tax = 1, law = 2");
+    assert_eq!(edited(FILE, "queue.billing", queue).unwrap(), expected);
+}
+
+#[test]
+fn new_table_follows_its_siblings() {
+    let added = "\n[queue.sales]\nskills = { tax = 2 }\n\n# Rules";
+    assert_eq!(
+        edited(FILE, "queue.sales", r#"{"skills": {"tax": 2}}"#).unwrap(),
+        FILE.replace("\n# Rules", added)
+    );
+    let first = edited("", "queue.sales.paused", "true").unwrap();
+    assert_eq!(first.trim(), "[queue.sales]\npaused = true");
+}
+
+#[test]
+fn reordered_rules_keep_their_comments_below_the_section_heading() {
+    let rules = r#"[{"language": "en"}, {"language": "de"}]"#;
+    let text = edited(FILE, "intake", rules).unwrap();
+    let expected = "# Rules\n\n# English.\n[[intake]]\nlanguage = \"en\"\n\n# German.\n";
+    assert!(text.contains(expected), "{text}");
+}
+
+#[test]
+fn removing_a_table_keeps_the_section_heading() {
+    let text = edited(FILE, "queue.billing", "").unwrap();
+    assert!(
+        text.contains("# Queues") && !text.contains("illing"),
+        "{text}"
+    );
+}
+
+#[test]
+fn malformed_input_is_refused() {
+    for (toml, path, value) in [
+        ("[", "a", "1"),
+        (FILE, "a", "{"),
+        (FILE, "a", "[null]"),
+        (FILE, "intake.0.language", "1"),
+        (FILE, "queue.billing.waiting_max.x", "1"),
+        (FILE, "a.b.c.d.e.f.g.h.i", "1"),
+    ] {
+        let refusal = edited(toml, path, value).unwrap_err();
+        assert_eq!(
+            refusal.reason(),
+            ErrorReason::FieldInvalid,
+            "{path} {value}"
+        );
+    }
+}

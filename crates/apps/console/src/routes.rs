@@ -1,0 +1,119 @@
+//! The HTTP routes of the pages, and their security headers.
+
+use std::future::ready;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::http::header;
+use axum::response::{IntoResponse, Redirect, Response};
+use axum::routing::get;
+
+use crate::Console;
+use crate::files::not_found;
+
+/// The screens of the staff console. The page itself interprets the rest of the path.
+const SCREENS: [&str; 8] = [
+    "sign-in",
+    "setup",
+    "desk",
+    "team",
+    "conversations",
+    "wallboard",
+    "cluster",
+    "settings",
+];
+
+/// Adds the pages and their assets to the routes of the API port.
+///
+/// The layers that `router` already has do not apply to them. They therefore need no credential, do
+/// not count against rate limits, and add no work to an RPC.
+pub fn add_routes(router: Router, console: &Arc<Console>) -> Router {
+    let serve = |respond: fn(&Console, &Request) -> Response| {
+        let console = console.clone();
+        get(move |request: Request| ready(respond(&console, &request)))
+    };
+    let mut router = router
+        .route("/", serve(home))
+        .route("/assets/{*path}", serve(asset))
+        .route("/favicon.ico", serve(favicon))
+        .route("/widget", serve(widget_page))
+        .route("/widget.js", serve(widget_loader));
+    for screen in SCREENS {
+        for rest in ["", "/", "/{*rest}"] {
+            router = router.route(&format!("/{screen}{rest}"), serve(staff_page));
+        }
+    }
+    router
+}
+
+fn home(console: &Console, request: &Request) -> Response {
+    match console.node.dev_credentials {
+        true => page(console, "demo.html", None, request),
+        false => Redirect::temporary("/sign-in").into_response(),
+    }
+}
+
+fn asset(console: &Console, request: &Request) -> Response {
+    let path = request.uri().path().strip_prefix("/assets/");
+    (console.files).asset(path.unwrap_or_default(), request.headers())
+}
+
+fn favicon(console: &Console, request: &Request) -> Response {
+    console.files.asset("favicon.svg", request.headers())
+}
+
+fn staff_page(console: &Console, request: &Request) -> Response {
+    page(console, "console.html", None, request)
+}
+
+fn widget_loader(console: &Console, request: &Request) -> Response {
+    let headers = [
+        ("access-control-allow-origin", "*"),
+        ("cross-origin-resource-policy", "cross-origin"),
+    ];
+    let loader = console.files.asset("widget/loader.js", request.headers());
+    (headers, loader).into_response()
+}
+
+fn widget_page(console: &Console, request: &Request) -> Response {
+    let query = request.uri().query().unwrap_or_default();
+    let parameters = url::form_urlencoded::parse(query.as_bytes());
+    let mut accounts = parameters.filter(|(name, _)| name == "account");
+    // With two accounts, the page might show the one whose origins were not checked.
+    let (Some((_, account)), None) = (accounts.next(), accounts.next()) else {
+        return not_found();
+    };
+    match console.widgets.allowed_origins(&account) {
+        Some(embedders) => page(console, "widget.html", Some(embedders), request),
+        None => not_found(),
+    }
+}
+
+/// Returns an HTML file. With `embedders`, those origins and the cluster's own may frame it.
+/// Otherwise no page may.
+fn page(
+    console: &Console,
+    path: &str,
+    embedders: Option<Vec<String>>,
+    request: &Request,
+) -> Response {
+    let own = Vec::from_iter(console.own_origins()).join(" ");
+    let ancestors = match &embedders {
+        Some(embedders) => format!("'self' {own} {}", embedders.join(" ")),
+        None => "'none'".to_owned(),
+    };
+    let policy = format!(
+        "default-src 'none'; script-src 'self'; worker-src 'self'; style-src 'self'; \
+         img-src 'self' data:; connect-src 'self' {own}; frame-src 'self' {own}; base-uri 'none'; \
+         form-action 'self'; require-trusted-types-for 'script'; frame-ancestors {}",
+        ancestors.trim_end()
+    );
+    let headers = [
+        (header::CONTENT_SECURITY_POLICY, policy),
+        (header::REFERRER_POLICY, "strict-origin".to_owned()),
+    ];
+    let framing = (embedders.is_none()).then_some([(header::X_FRAME_OPTIONS, "DENY")]);
+    let file = console.files.page(path, request.headers());
+    (headers, framing, file).into_response()
+}

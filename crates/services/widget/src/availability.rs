@@ -1,0 +1,80 @@
+//! Tells a widget how to look and whether agents are available.
+//!
+//! Anyone may ask, so all calls on a node share one cached listing of the queues.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto_api::v1::{ListQueuesRequest, ListQueuesResponse, QueueView, Refusal};
+use service_kit::ApiClient;
+use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout};
+
+use crate::Widgets;
+use crate::v1::{Availability, GetWidgetRequest, GetWidgetResponse};
+
+/// How long a listing, or the failure to get one, is reused.
+const CACHE_TIME: Duration = Duration::from_secs(2);
+/// How long a widget waits for the cells before it appears without its availability.
+const LISTING_WAIT: Duration = Duration::from_millis(1_500);
+
+/// The latest listing of the queues, and when it arrived.
+#[derive(Default)]
+pub(crate) struct QueueCache(Mutex<Option<(Instant, Arc<ListQueuesResponse>)>>);
+
+impl QueueCache {
+    /// Returns a recent listing, which is empty if the cells did not respond.
+    async fn get(&self, api: &ApiClient) -> Arc<ListQueuesResponse> {
+        // Concurrent callers wait for the lock, and then find the first caller's result.
+        let mut cached = self.0.lock().await;
+        if let Some((at, listing)) = &*cached
+            && at.elapsed() < CACHE_TIME
+        {
+            return listing.clone();
+        }
+        let listed = timeout(LISTING_WAIT, api.call_as_system(&ListQueuesRequest {})).await;
+        let listing = Arc::new(listed.ok().and_then(Result::ok).unwrap_or_default());
+        *cached = Some((Instant::now(), listing.clone()));
+        listing
+    }
+}
+
+impl Widgets {
+    pub(crate) async fn get(
+        &self,
+        request: &GetWidgetRequest,
+    ) -> Result<GetWidgetResponse, Refusal> {
+        let (account, settings) = self.enabled(&request.account)?;
+        let mut response = GetWidgetResponse {
+            appearance: Some(settings.appearance.unwrap_or_default()),
+            site: account.site.to_string(),
+            ..GetWidgetResponse::default()
+        };
+        let listing = self.queues.get(&self.context.api).await;
+        let mut queues = listing.queues.iter();
+        if let Some(queue) = queues.find(|queue| queue.queue == account.queue.as_str()) {
+            let availability = availability(queue, listing.missing_cells.is_empty());
+            response.set_availability(availability);
+            if availability == Availability::Online {
+                response.wait_estimate = queue.estimated_wait;
+            }
+            if queue.out_of_hours {
+                response.opens_wall_ms = queue.hours_change_wall_ms;
+            }
+        }
+        Ok(response)
+    }
+}
+
+/// `is_complete` is false if some cells did not respond. They may have agents who are ready.
+fn availability(queue: &QueueView, is_complete: bool) -> Availability {
+    if queue.paused || queue.out_of_hours {
+        Availability::Closed
+    } else if queue.staffing.as_ref().is_some_and(|it| it.ready > 0) {
+        Availability::Online
+    } else if is_complete {
+        Availability::Away
+    } else {
+        Availability::Unspecified
+    }
+}

@@ -1,0 +1,148 @@
+//! Tests for `WidgetService`, with a fake engine.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use proto_api::rpc::{Rpc, decode_response};
+use proto_api::v1::{self as api, ErrorReason, Refusal};
+use requests::errors::{quorum_lost, refusal};
+use requests::methods::Handlers;
+use service_kit::{Dispatcher, Registry, testing};
+use tokio::sync::watch;
+use types::ids::RoutingConfigVersion;
+use types::routing_config::VersionedRoutingConfig;
+
+use crate::{Widgets, declare, register, v1};
+
+const ACCOUNT: &str = "web-de";
+/// The only conversation that the caller may read.
+const OWN: &str = "c1-1";
+
+struct Fixture {
+    widgets: Arc<Widgets>,
+    _engine: Arc<dyn Dispatcher>,
+}
+
+/// Declares an engine that lists the queues once, and then loses its quorum.
+fn engine(handlers: &mut Handlers<AtomicUsize>) {
+    handlers.add::<api::ListQueuesRequest>(|calls, _, _| {
+        let queue = api::QueueView {
+            queue: "account-de".to_owned(),
+            ..api::QueueView::default()
+        };
+        let listing = api::ListQueuesResponse {
+            queues: vec![queue],
+            ..api::ListQueuesResponse::default()
+        };
+        let is_first = calls.fetch_add(1, Ordering::Relaxed) == 0;
+        Box::pin(async move { is_first.then_some(listing).ok_or_else(quorum_lost) })
+    });
+    handlers
+        .add::<api::GetTranscriptRequest>(|_, request, _| Box::pin(read(&request.conversation_id)));
+    handlers.add::<api::GetConversationRequest>(|_, request, _| {
+        Box::pin(read(&request.conversation_id))
+    });
+}
+
+async fn read<R: Default>(id: &str) -> Result<R, Refusal> {
+    let hidden = || refusal(ErrorReason::ConversationNotFound, "not found");
+    (id == OWN).then(R::default).ok_or_else(hidden)
+}
+
+impl Fixture {
+    fn new() -> Self {
+        let (context, _) = testing::context(platform::memory::env(1), config::Config::default());
+        let config = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+        let (_, configs) = watch::channel(Some(VersionedRoutingConfig {
+            version: RoutingConfigVersion(1),
+            config: Arc::new(config),
+        }));
+        Self {
+            _engine: testing::serve_api(&context, Handlers::new(&[engine]), AtomicUsize::new(0)),
+            widgets: register(&context, &mut Registry::default(), configs),
+        }
+    }
+
+    async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, ErrorReason> {
+        let (handlers, call) = (Handlers::new(&[declare]), testing::admin_call(&request));
+        let response: Result<R::Response, Refusal> =
+            decode_response(handlers.call(&self.widgets, &call).await);
+        response.map_err(|refusal| refusal.reason())
+    }
+
+    async fn enable(&self, account: &str, origin: &str) -> Result<(), ErrorReason> {
+        let request = v1::SetWidgetSettingsRequest {
+            request_id: self.widgets.context.env.random.uuid(),
+            account: account.to_owned(),
+            settings: Some(v1::WidgetSettings {
+                enabled: true,
+                allowed_origins: vec![origin.to_owned()],
+                appearance: None,
+            }),
+            revision: 0,
+        };
+        self.call(request).await.map(drop)
+    }
+
+    async fn availability(&self) -> Result<v1::Availability, ErrorReason> {
+        let account = ACCOUNT.to_owned();
+        let widget = self.call(v1::GetWidgetRequest { account }).await?;
+        Ok(widget.availability())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn settings_need_an_account_valid_origins_and_the_current_revision() {
+    let (fixture, origin) = (Fixture::new(), "https://a.example");
+    let unknown = fixture.enable("unknown", origin).await;
+    assert_eq!(unknown, Err(ErrorReason::AccountNotFound));
+    let injected = fixture
+        .enable(ACCOUNT, "https://a.example; script-src *")
+        .await;
+    assert_eq!(injected, Err(ErrorReason::FieldInvalid));
+    fixture.enable(ACCOUNT, origin).await.unwrap();
+    let stale = fixture.enable(ACCOUNT, "https://b.example").await;
+    assert_eq!(stale, Err(ErrorReason::Conflict));
+    assert_eq!(fixture.widgets.allowed_origins(ACCOUNT).unwrap(), [origin]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn availability_is_cached_and_unknown_without_a_quorum() {
+    let fixture = Fixture::new();
+    assert_eq!(
+        fixture.availability().await,
+        Err(ErrorReason::AccountNotFound)
+    );
+    fixture.enable(ACCOUNT, "https://a.example").await.unwrap();
+    for _ in 0..2 {
+        assert_eq!(fixture.availability().await, Ok(v1::Availability::Away));
+    }
+    tokio::time::advance(Duration::from_secs(2)).await;
+    assert_eq!(
+        fixture.availability().await,
+        Ok(v1::Availability::Unspecified)
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn visitor_details_need_access_to_the_conversation() {
+    let fixture = Fixture::new();
+    let set = |id: &str| v1::SetVisitorDetailsRequest {
+        request_id: id.to_owned(),
+        conversation_id: id.to_owned(),
+        details: Some(v1::VisitorDetails {
+            page_url: "https://ada:secret@a.example/cart?token=1#top".to_owned(),
+            ..v1::VisitorDetails::default()
+        }),
+    };
+    let get = |id: &str| v1::GetVisitorDetailsRequest {
+        conversation_id: id.to_owned(),
+    };
+    let hidden = Some(ErrorReason::ConversationNotFound);
+    assert_eq!(fixture.call(set("c1-2")).await.err(), hidden);
+    assert_eq!(fixture.call(get("c1-2")).await.err(), hidden);
+    fixture.call(set(OWN)).await.unwrap();
+    let details = fixture.call(get(OWN)).await.unwrap().details.unwrap();
+    assert_eq!(details.page_url, "https://a.example/cart");
+}

@@ -1,0 +1,185 @@
+//! Reads, validates and stores the settings of each channel account's widget.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use prost::Message as _;
+use proto_api::v1::{ErrorReason, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{RefusalExt as _, field_invalid, internal, refusal};
+use requests::validate;
+use service_kit::{CONTROL_GROUP, Entity, Transaction};
+use types::ids::AccountId;
+use types::routing_config::{ChannelAccountConfig, VersionedRoutingConfig};
+
+use crate::stored::Widget;
+use crate::{Widgets, v1};
+
+const ORIGINS_MAX: usize = 32;
+const TEXT_BYTES_MAX: usize = 512;
+/// Maximum size of the logo's image, before it is encoded as a URL.
+const LOGO_BYTES_MAX: usize = 48 * 1024;
+const LOGO_TYPES: [&str; 3] = ["png", "jpeg", "webp"];
+const LANGUAGES: [&str; 4] = ["en", "de", "zh-Hans", "zh-Hant"];
+/// How long a write waits for a channel account that was just created through another node.
+const ACCOUNT_WAIT: Duration = Duration::from_secs(1);
+
+impl Entity for Widget {
+    const KIND: &'static str = "widget";
+
+    fn id(&self) -> String {
+        self.account.clone()
+    }
+}
+
+impl Widget {
+    fn decode_settings(&self) -> Result<v1::WidgetSettings, Refusal> {
+        v1::WidgetSettings::decode(&*self.settings)
+            .map_err(|_| internal("a stored widget is corrupt"))
+    }
+}
+
+impl Widgets {
+    /// Returns the origins that may embed a channel account's widget, or `None` if the widget is not
+    /// enabled. This reads only the local replica.
+    pub fn allowed_origins(&self, account: &str) -> Option<Vec<String>> {
+        let (_, settings) = self.enabled(account).ok()?;
+        Some(settings.allowed_origins)
+    }
+
+    /// Returns a channel account and its settings from the local replica, if its widget is enabled.
+    pub(crate) fn enabled(
+        &self,
+        account: &str,
+    ) -> Result<(ChannelAccountConfig, v1::WidgetSettings), Refusal> {
+        validate::name("account", account)?;
+        let config = find_account(self.routing_config.borrow().as_ref(), account).cloned();
+        let stored = self.context.store.local_control().get::<Widget>(account)?;
+        let settings = stored.map(|it| it.value.decode_settings()).transpose()?;
+        let found = config.zip(settings.filter(|settings| settings.enabled));
+        found.ok_or_else(|| account_not_found(account, "does not exist or has no enabled widget"))
+    }
+
+    pub(crate) async fn get_settings(
+        &self,
+        request: &v1::GetWidgetSettingsRequest,
+    ) -> Result<v1::GetWidgetSettingsResponse, Refusal> {
+        validate::name("account", &request.account)?;
+        let store = &self.context.store;
+        let (mut settings, revision) =
+            match store.get::<Widget>(CONTROL_GROUP, &request.account).await? {
+                Some(stored) => (stored.value.decode_settings()?, stored.revision),
+                None => (v1::WidgetSettings::default(), 0),
+            };
+        settings.appearance.get_or_insert_default();
+        Ok(v1::GetWidgetSettingsResponse {
+            settings: Some(settings),
+            revision,
+        })
+    }
+
+    pub(crate) async fn set_settings(
+        &self,
+        request: &v1::SetWidgetSettingsRequest,
+        call: &ForwardCall,
+    ) -> Result<v1::SetWidgetSettingsResponse, Refusal> {
+        let (account, store) = (&request.account, &self.context.store);
+        validate::name("account", account)?;
+        let settings = request.settings.as_ref();
+        let settings = settings.ok_or_else(|| field_invalid("settings", "is required"))?;
+        check(settings)?;
+        let widget = Widget {
+            account: account.clone(),
+            settings: settings.encode_to_vec().into(),
+        };
+        let rule = || async {
+            self.require_account(account).await?;
+            let mut writes = Transaction::default();
+            match store.get::<Widget>(CONTROL_GROUP, account).await? {
+                None if request.revision == 0 => writes.create(&widget),
+                Some(read) if read.revision == request.revision => writes.update(&read, &widget),
+                _ => {
+                    let message = "the widget's settings have changed; read them and try again";
+                    return Err(refusal(ErrorReason::Conflict, message));
+                }
+            };
+            Ok((writes, v1::SetWidgetSettingsResponse {}))
+        };
+        let target = (CONTROL_GROUP, request.request_id.as_str());
+        store.write(call, target, rule).await
+    }
+
+    async fn require_account(&self, account: &str) -> Result<(), Refusal> {
+        let mut configs = self.routing_config.clone();
+        let exists = configs.wait_for(|config| find_account(config.as_ref(), account).is_some());
+        match tokio::time::timeout(ACCOUNT_WAIT, exists).await {
+            Ok(Ok(_)) => Ok(()),
+            _ => Err(account_not_found(
+                account,
+                "is not in the routing configuration",
+            )),
+        }
+    }
+}
+
+fn find_account<'a>(
+    active: Option<&'a VersionedRoutingConfig>,
+    account: &str,
+) -> Option<&'a ChannelAccountConfig> {
+    let id = AccountId::new(account).ok()?;
+    active?.config.channel_accounts.get(&id)
+}
+
+fn account_not_found(account: &str, problem: &str) -> Refusal {
+    let message = format!("the channel account {account} {problem}");
+    refusal(ErrorReason::AccountNotFound, message).with("account", account)
+}
+
+fn check(settings: &v1::WidgetSettings) -> Result<(), Refusal> {
+    let origins = &settings.allowed_origins;
+    // The origins become part of a Content-Security-Policy header.
+    if origins.len() > ORIGINS_MAX || !origins.iter().all(|it| config::is_origin(it)) {
+        let problem = format!(
+            "must be at most {ORIGINS_MAX} origins such as https://www.example.com, in lowercase \
+             and without the default port or a path"
+        );
+        return Err(field_invalid("settings.allowed_origins", problem));
+    }
+    let Some(appearance) = &settings.appearance else {
+        return Ok(());
+    };
+    if !appearance.color.is_empty() && !is_color(&appearance.color) {
+        let problem = "must have the form #rrggbb";
+        return Err(field_invalid("settings.appearance.color", problem));
+    }
+    if !appearance.logo.is_empty() && !is_logo(&appearance.logo) {
+        let problem = "must be a base64 data URL of a PNG, JPEG or WebP image of at most 48 KiB";
+        return Err(field_invalid("settings.appearance.logo", problem));
+    }
+    let field = "settings.appearance.texts";
+    for (language, texts) in &appearance.texts {
+        if !LANGUAGES.contains(&language.as_str()) {
+            let problem = format!("may have only the languages {}", LANGUAGES.join(", "));
+            return Err(field_invalid(field, problem));
+        }
+        for text in [&texts.title, &texts.greeting, &texts.closed] {
+            validate::max_bytes(field, text, TEXT_BYTES_MAX)?;
+        }
+    }
+    Ok(())
+}
+
+fn is_color(text: &str) -> bool {
+    let digits = text.strip_prefix('#').unwrap_or_default();
+    digits.len() == 6 && digits.bytes().all(|digit| digit.is_ascii_hexdigit())
+}
+
+fn is_logo(url: &str) -> bool {
+    let image = url.strip_prefix("data:image/");
+    let image = image.and_then(|rest| rest.split_once(";base64,"));
+    image.is_some_and(|(kind, data)| {
+        let fits = |bytes: Vec<u8>| bytes.len() <= LOGO_BYTES_MAX;
+        LOGO_TYPES.contains(&kind) && STANDARD.decode(data).is_ok_and(fits)
+    })
+}

@@ -1,0 +1,114 @@
+//! Stores what the widget reports about the visitor of each conversation.
+//!
+//! The engine decides who may see a conversation, so each handler first reads it as the caller. The
+//! details are kept for `storage.archive_retention_days`, like the conversation.
+
+use proto_api::v1::{GetConversationRequest, GetTranscriptRequest, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::field_invalid;
+use requests::validate;
+use service_kit::{Entity, ServiceContext, Transaction};
+
+use crate::stored::Visitor;
+use crate::v1;
+
+const EMAIL_BYTES_MAX: usize = 254;
+const TIME_ZONE_BYTES_MAX: usize = 64;
+const PAGE_URL_BYTES_MAX: usize = 1024;
+const DAY_MS: u64 = 86_400_000;
+
+impl Entity for Visitor {
+    const KIND: &'static str = "visitor_details";
+
+    fn id(&self) -> String {
+        self.conversation_id.clone()
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        self.expires_wall_ms
+    }
+}
+
+pub(crate) async fn set(
+    context: &ServiceContext,
+    request: &v1::SetVisitorDetailsRequest,
+    call: &ForwardCall,
+) -> Result<v1::SetVisitorDetailsResponse, Refusal> {
+    let id = validate::conversation(&request.conversation_id)?;
+    let details = request.details.clone().unwrap_or_default();
+    check(&details)?;
+    let retention_days = context.config.borrow().storage.archive_retention_days;
+    let visitor = Visitor {
+        conversation_id: id.to_string(),
+        page_url: page_address(&details.page_url)?,
+        email: details.email,
+        time_zone: details.time_zone,
+        expires_wall_ms: context.env.clock.now_ms() + u64::from(retention_days) * DAY_MS,
+    };
+    let read = GetTranscriptRequest {
+        conversation_id: id.to_string(),
+        page_size: 1,
+        ..GetTranscriptRequest::default()
+    };
+    context.api.call_as_caller(&read, call).await?;
+    let rule = || async {
+        let mut writes = Transaction::default();
+        writes.put(&visitor);
+        Ok((writes, v1::SetVisitorDetailsResponse {}))
+    };
+    let target = (id.cell.0, request.request_id.as_str());
+    context.store.write(call, target, rule).await
+}
+
+pub(crate) async fn get(
+    context: &ServiceContext,
+    request: &v1::GetVisitorDetailsRequest,
+    call: &ForwardCall,
+) -> Result<v1::GetVisitorDetailsResponse, Refusal> {
+    let id = validate::conversation(&request.conversation_id)?;
+    let read = GetConversationRequest {
+        conversation_id: id.to_string(),
+    };
+    context.api.call_as_caller(&read, call).await?;
+    let stored = context
+        .store
+        .get::<Visitor>(id.cell.0, &read.conversation_id);
+    let details = stored.await?.map(|stored| v1::VisitorDetails {
+        email: stored.value.email,
+        time_zone: stored.value.time_zone,
+        page_url: stored.value.page_url,
+    });
+    Ok(v1::GetVisitorDetailsResponse { details })
+}
+
+fn check(details: &v1::VisitorDetails) -> Result<(), Refusal> {
+    let (email, zone) = (&details.email, &details.time_zone);
+    validate::max_bytes("details.email", email, EMAIL_BYTES_MAX)?;
+    let is_email = email.trim_matches('@').contains('@')
+        && !email.contains(|it: char| it.is_whitespace() || it.is_control());
+    if !email.is_empty() && !is_email {
+        return Err(field_invalid("details.email", "is not an email address"));
+    }
+    // A browser can know newer zones than this build, so only the syntax is checked.
+    validate::max_bytes("details.time_zone", zone, TIME_ZONE_BYTES_MAX)?;
+    let is_zone_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"/_-+:".contains(&byte);
+    if !zone.bytes().all(is_zone_byte) {
+        let problem = "is not a time zone such as Europe/Berlin";
+        return Err(field_invalid("details.time_zone", problem));
+    }
+    Ok(())
+}
+
+/// Returns a page's address without the parts that can hold secrets.
+fn page_address(text: &str) -> Result<String, Refusal> {
+    if text.is_empty() {
+        return Ok(String::new());
+    }
+    let field = "details.page_url";
+    let url = url::Url::parse(text).ok();
+    let url = url.filter(|url| matches!(url.scheme(), "http" | "https"));
+    let url = url.ok_or_else(|| field_invalid(field, "is not an HTTP or HTTPS address"))?;
+    let address = url.origin().ascii_serialization() + url.path();
+    validate::max_bytes(field, &address, PAGE_URL_BYTES_MAX)?;
+    Ok(address)
+}
