@@ -1,0 +1,66 @@
+// What staff have added to a conversation: its tags and its disposition.
+
+import { icon } from "../components/icon.js";
+import { ErrorBanner } from "../components/states.js";
+import { MessageText, plain } from "../components/text.js";
+import { connection, newId } from "../lib/connection.js";
+import { isSendKey, useAction, useQuery } from "../lib/hooks.js";
+import { html, useId, useRef } from "../lib/preact.js";
+import { t, translated } from "./messages.js";
+import { Section, sectionBody } from "./section.js";
+import { hasEnded } from "./summary.js";
+
+const POLL_MS = 5_000;
+/** How many suggestions are shown as buttons. The input's list has all of them. */
+const SUGGESTIONS_SHOWN = 4;
+
+/** @param {{conversationId: string, tags: string[], suggested: string[], onChange: () => void}} props */
+function Tags({ conversationId, tags, suggested, onChange }) {
+  const [listId, action] = [useId(), useAction()];
+  const input = useRef(/** @type {HTMLInputElement | null} */ (null));
+  const unused = suggested.filter((tag) => !tags.includes(tag.toLowerCase()));
+  /** @param {{add?: string[], remove?: string[]}} edit */
+  function change(edit) {
+    // The button that was pressed is about to disappear.
+    input.current?.focus();
+    return action.run(() => connection.call("DeskService/TagConversation", { requestId: newId(), conversationId, ...edit }).then(onChange));
+  }
+  /** @param {KeyboardEvent & {currentTarget: HTMLInputElement}} event */
+  async function addTyped(event) {
+    const [field, text] = [event.currentTarget, event.currentTarget.value];
+    if (isSendKey(event) && text.trim() && (await change({ add: [text] })) && field.value === text) field.value = "";
+  }
+  return html`${tags.length > 0 && html`<ul class="chips">
+      ${tags.map((tag) => html`<li key=${tag} class="chip accent"><span class="clip">${plain(tag)}</span>
+        <button type="button" aria-label=${t("removeTag", { tag })} onClick=${() => change({ remove: [tag] })}>${icon("x", "xs")}</button>
+      </li>`)}
+    </ul>`}
+    <label class="input">${icon("tag", "s")}
+      <input ref=${input} list=${listId} maxlength="64" enterkeyhint="done" aria-label=${t("addTag")} placeholder=${t("addTag")} onKeyDown=${addTyped} />
+    </label>
+    <datalist id=${listId}>${unused.map((tag) => html`<option key=${tag} value=${tag} />`)}</datalist>
+    ${unused.length > 0 && html`<div class="chips">
+      ${unused.slice(0, SUGGESTIONS_SHOWN).map((tag) => html`<button type="button" key=${tag} class="chip suggested"
+        aria-label=${t("addSuggestedTag", { tag })} onClick=${() => change({ add: [tag] })}>
+        ${icon("plus", "xs")}<span class="clip">${plain(tag)}</span>
+      </button>`)}
+    </div>`}
+    <${ErrorBanner} error=${action.error} />`;
+}
+
+/** @param {{conversation: api.ConversationSummary}} props */
+export function Annotations({ conversation }) {
+  const { conversationId } = conversation;
+  const load = (/** @type {AbortSignal} */ signal) => connection.call("DeskService/GetAnnotations", { conversationId }, { signal });
+  const query = useQuery(load, [conversationId], hasEnded(conversation) ? 0 : POLL_MS);
+  const settings = useQuery((signal) => connection.call("DeskService/GetDeskSettings", {}, { signal }), []).data?.settings;
+  const { disposition = "", summary = "" } = query.data ?? {};
+  const label = settings?.dispositions.find(({ code }) => code === disposition)?.label || translated(`disposition:${disposition}`, disposition);
+  return html`${disposition && html`<${Section} title=${t("disposition")} aside=${html`<span class="chip"><span class="clip">${plain(label)}</span></span>`}>
+      ${summary && html`<p class="soft"><${MessageText} text=${summary} /></p>`}
+    <//>`}
+    <${Section} key="tags" title=${t("tags")}>
+      ${sectionBody(query, ({ tags }) => html`<${Tags} conversationId=${conversationId} tags=${tags}
+        suggested=${settings?.suggestedTags ?? []} onChange=${query.reload} />`)}
+    <//>`;
+}

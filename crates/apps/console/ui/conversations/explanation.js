@@ -1,0 +1,71 @@
+// Turns a routing explanation into sentences.
+
+import { connection } from "../lib/connection.js";
+import { duration, stopwatch } from "../lib/format.js";
+import { t, translated } from "./messages.js";
+import { languageName } from "./summary.js";
+
+/** Returns an agent's name for display. @typedef {(agent: string) => string} NameOf */
+
+/** The `IneligibleReason` behind each of the API's descriptions of an excluded agent. @type {Record<string, string>} */
+const EXCLUSIONS = {
+  "not ready": "NOT_READY",
+  "logged out or disconnected": "UNREACHABLE",
+  "at capacity": "AT_CAPACITY",
+  "not responding": "NOT_RESPONDING",
+  "backing off after a missed offer": "BACKOFF",
+  "declined or was removed from this conversation": "DECLINED",
+  retired: "NOT_CONFIGURED",
+  "off shift or near end of shift": "OFF_SHIFT",
+  "excluded by data residency": "RESIDENCY",
+  "outsourcer contract limit reached": "CONTRACT_LIMIT",
+  "ramping up after login": "LOGIN_RAMP_UP",
+};
+
+/** @param {string[]} sites */
+const siteNames = (sites) => sites.map((site) => connection.siteName(site.trim())).join(", ");
+
+/** @param {api.WaitCause} cause @param {NameOf} nameOf */
+export function causeText({ kind, agent, supervisor, reason, durationMs, ahead, sites }, nameOf) {
+  const values = { agent: nameOf(agent), supervisor, reason, duration: duration(durationMs), count: Number(ahead), sites: siteNames(sites) };
+  return translated(`cause:${kind}`, kind, values);
+}
+
+/** @param {api.Requirement} requirement */
+export function requirementText({ kind, name, level }) {
+  const isSites = kind === "site" || kind === "residency";
+  const shown = kind === "language" ? languageName(name) : isSites ? siteNames(name.split(",")) : name;
+  return translated(`requires:${kind}`, name, { name: shown, level });
+}
+
+/** Says whether an eligible agent can take the conversation, and if not, why. @param {api.AgentEligibility} eligibility */
+export function eligibilityText({ ineligibleReason, endsInMs }) {
+  const reason = translated(ineligibleReason.replace("INELIGIBLE_REASON_", "agent:"), ineligibleReason);
+  return Number(endsInMs) > 0 ? `${reason} · ${stopwatch(endsInMs)}` : reason;
+}
+
+/** Says what was decided. @param {api.RoutingDecision} decision @param {NameOf} nameOf */
+export function decisionTitle({ decision, agent, toQueue, rule }, nameOf) {
+  return translated(`decision:${decision}`, rule, { agent: nameOf(agent), target: toQueue || nameOf(agent) });
+}
+
+/** Says why it was decided, in short lines. @param {api.RoutingDecision} decision @param {NameOf} nameOf */
+export function decisionLines({ decision, rule, candidates, by, reason, declineReason, overflowLevel, cells, excluded, excludedOmitted }, nameOf) {
+  const author = by?.name && nameOf(by.name);
+  const skipped = excluded.map((one) => `${nameOf(one.agent)} (${translated(`agent:${EXCLUSIONS[one.reason]}`, one.reason)})`);
+  const lines = [
+    decision === "offered" && translated(`rule:${rule}`, rule),
+    decision === "offered" && candidates > 0 && t("candidates", { count: candidates }),
+    author && (reason ? t("decidedByWithReason", { name: author, reason }) : t("decidedBy", { name: author })),
+    overflowLevel > 0 && t("overflowLevel", { level: overflowLevel }),
+    ...cells.filter(({ requested }) => requested).map(({ cell }) => t("overflowCell", { cell })),
+    skipped.length > 0 && t("skipped", { agents: [...skipped, ...(excludedOmitted > 0 ? [`+${excludedOmitted}`] : [])].join(", ") }),
+    declineReason && t("declineReason", { reason: declineReason }),
+  ];
+  return lines.filter((line) => !!line);
+}
+
+/** @param {api.CellAvailability} cell */
+export function cellText({ responded, staffed, idleCapacity, waiting }) {
+  return !responded ? t("cellSilent") : !staffed ? t("cellUnstaffed") : t("cellLoad", { free: idleCapacity, waiting });
+}

@@ -1,0 +1,79 @@
+// The rows of the conversation list.
+
+import { icon } from "../components/icon.js";
+import { Empty, ErrorBanner, PartialBanner, whenLoaded } from "../components/states.js";
+import { Avatar, plain } from "../components/text.js";
+import { connection } from "../lib/connection.js";
+import { dateTime, duration, stopwatch } from "../lib/format.js";
+import { useQuery } from "../lib/hooks.js";
+import { html, useRef, useState } from "../lib/preact.js";
+import { activeFilters, clearFilters } from "./filters.js";
+import { STEP, holdStill, loadListing } from "./listing.js";
+import { t } from "./messages.js";
+import { Score, StateBadge, customerName, hasEnded, isWaiting } from "./summary.js";
+
+/** @typedef {{filters: import("./listing.js").Filters, selected?: string, nameOf: (agent: string) => string}} Props */
+
+const OPEN_POLL_MS = 2_000;
+const ENDED_POLL_MS = 10_000;
+
+/** @param {api.ConversationSummary} conversation */
+function timeText(conversation) {
+  const { endedWallMs, waitedMs, ageMs } = conversation;
+  if (hasEnded(conversation)) return dateTime(endedWallMs);
+  return isWaiting(conversation) && Number(waitedMs) > 0 ? stopwatch(waitedMs) : duration(ageMs);
+}
+
+/** @param {{conversation: api.ConversationSummary, isSelected: boolean, hasLeft: boolean, nameOf: Props["nameOf"]}} props */
+function Row({ conversation, isSelected, hasLeft, nameOf }) {
+  const { conversationId, agent, queue, site, language, position, score } = conversation;
+  const name = customerName(conversation);
+  const holder = agent ? plain(nameOf(agent)) : position > 0 ? t("positionInQueue", { position }) : t("noAgent");
+  return html`<li><a class="entry" href="/conversations/${conversationId}${location.search}" aria-current=${isSelected ? "true" : undefined}>
+    <${Avatar} name=${name} size="m" />
+    <div>
+      <p class="row"><b class="clip">${plain(name)}</b><time class="end muted xs">${timeText(conversation)}</time></p>
+      <p class="row"><span class="clip grow soft">${holder}</span><${Score} score=${score} /></p>
+      <p class="row">
+        ${language && html`<span class="badge outline">${plain(language.split("-")[0]?.slice(0, 3).toUpperCase() ?? "")}</span>`}
+        <span class="clip grow muted xs">${plain(queue)} · ${plain(connection.siteName(site))}</span>
+        ${hasLeft ? html`<span class="badge outline">${t("leftView")}</span>` : html`<${StateBadge} conversation=${conversation} />`}
+      </p>
+    </div>
+  </a></li>`;
+}
+
+/** @param {{filters: Props["filters"]}} props */
+function NoRows({ filters }) {
+  if (activeFilters(filters).length === 0) return html`<${Empty} icon="inbox" title=${t(`${filters.view}Empty`)} text=${t("emptyText")} />`;
+  return html`<${Empty} icon="search" tone="neutral" title=${t("noMatches")}>
+    <button type="button" class="btn" onClick=${clearFilters}>${t("clearFilters")}</button>
+  <//>`;
+}
+
+/** Use one instance per set of filters. @param {Props} props */
+export function List({ filters, selected, nameOf }) {
+  const limit = useRef(STEP);
+  const query = useQuery((signal) => loadListing(filters, limit.current, signal), [], filters.view === "ended" ? ENDED_POLL_MS : OPEN_POLL_MS);
+  const [isPointedAt, setPointedAt] = useState(false);
+  const element = useRef(/** @type {HTMLElement | null} */ (null));
+  const shown = useRef(/** @type {api.ConversationSummary[]} */ ([]));
+  const latest = query.data?.conversations ?? [];
+  const isInUse = isPointedAt || !!element.current?.querySelector("a:focus-visible");
+  const rows = (shown.current = isInUse ? holdStill(shown.current, latest) : latest);
+  function showMore() {
+    limit.current += STEP;
+    query.reload();
+  }
+  return html`<div ref=${element} class="scroll" role="tabpanel" aria-label=${t(filters.view)}
+    onPointerEnter=${() => setPointedAt(true)} onPointerLeave=${() => setPointedAt(false)}>
+    ${whenLoaded(query, ({ hasMore, missingCells }) => html`<${ErrorBanner} error=${query.error} /><${PartialBanner} cells=${missingCells} />
+      ${rows.length === 0 ? html`<${NoRows} filters=${filters} />` : html`<p class="order">
+          <span>${t(hasMore ? "firstConversations" : "conversationCount", { count: latest.length })}</span>
+          <span class="row tight">${t(filters.view === "ended" ? "newestFirst" : "oldestFirst")}${icon("arrow-down", "xs")}</span>
+        </p>
+        <ul>${rows.map((row) => html`<${Row} key=${row.conversationId} conversation=${row} isSelected=${row.conversationId === selected}
+          hasLeft=${!latest.includes(row)} nameOf=${nameOf} />`)}</ul>`}
+      ${hasMore && html`<button type="button" class="btn more" onClick=${showMore}>${t("showMore")}</button>`}`)}
+  </div>`;
+}

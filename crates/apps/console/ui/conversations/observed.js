@@ -1,0 +1,65 @@
+// A conversation that the user does not own, because they monitor it, or were consulted or mentioned in it.
+
+import { navigate, route } from "../app/router.js";
+import { hasRole } from "../app/session.js";
+import { Empty, ErrorBanner, errorText, whenLoaded } from "../components/states.js";
+import { plain } from "../components/text.js";
+import { Transcript } from "../components/transcript.js";
+import { connection } from "../lib/connection.js";
+import { duration } from "../lib/format.js";
+import { html, useMemo } from "../lib/preact.js";
+import { Actions } from "./actions.js";
+import { Composer } from "./composer.js";
+import { Details } from "./details.js";
+import { Invitation } from "./invitation.js";
+import { t } from "./messages.js";
+import { useTranscript } from "./reader.js";
+import { StateBadge, agentName, customerName, hasEnded } from "./summary.js";
+
+/** @typedef {{reading: import("./reader.js").Reading, onChange: () => void}} Props */
+
+/** @param {Props} props */
+function Header({ reading: { conversation, items }, onChange }) {
+  const { agent, queue, site, ageMs } = conversation;
+  const age = t(hasEnded(conversation) ? "lasted" : "openFor", { duration: duration(ageMs) });
+  const facts = [agent && agentName(agent, items), queue, connection.siteName(site), age].filter(Boolean);
+  return html`<header class="bar">
+    <div class="grow">
+      <div class="row"><h2 class="clip">${plain(customerName(conversation))}</h2><${StateBadge} conversation=${conversation} /></div>
+      <p class="clip muted sm">${facts.map((fact, at) => html`${at > 0 && " · "}${plain(fact)}`)}</p>
+    </div>
+    ${hasRole("ROLE_SUPERVISOR") && html`<${Actions} conversation=${conversation} onDone=${onChange} />`}
+  </header>`;
+}
+
+/** @param {Props & {error?: import("../lib/connect.js").ApiError}} props */
+function Panes({ reading, error, onChange }) {
+  const { conversation, items, notes } = reading;
+  const { conversationId, language } = conversation;
+  const transcript = useMemo(() => html`<${Transcript} items=${items} notes=${notes} lang=${language} />`, [items, notes, language]);
+  // An agent's access ends with the consultation.
+  const leave = () => hasRole("ROLE_SUPERVISOR") || navigate(`/${route.peek().segments[0]}${location.search}`);
+  return html`<section class="observed-thread" aria-label=${t("conversation")}>
+      <${Header} reading=${reading} onChange=${onChange} />
+      <${ErrorBanner} error=${error} />
+      <${Invitation} conversationId=${conversationId} onLeave=${leave} />
+      ${transcript}
+      <${Composer} conversation=${conversation} onSent=${onChange} />
+    </section>
+    <${Details} conversation=${conversation} />`;
+}
+
+/** @param {{id: string}} props */
+function Observed({ id }) {
+  const query = useTranscript(id);
+  if (query.error?.reason === "CONVERSATION_NOT_FOUND" || query.error?.reason === "FIELD_INVALID") {
+    const text = query.error.reason === "FIELD_INVALID" ? t("idFormat") : errorText(query.error);
+    return html`<${Empty} icon="search" tone="neutral" title=${t("notAvailable")} text=${text} />`;
+  }
+  return whenLoaded(query, (reading) => html`<${Panes} reading=${reading} error=${query.error} onChange=${query.reload} />`);
+}
+
+/** The middle and right panes of a screen. @param {{id: string}} props */
+export function ObservedConversation({ id }) {
+  return html`<div class="observed"><${Observed} key=${id} id=${id} /></div>`;
+}

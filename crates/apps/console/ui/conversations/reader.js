@@ -1,0 +1,57 @@
+// Follows a conversation's transcript and notes by polling from the last item and note that were read.
+
+import { toApiError } from "../lib/connect.js";
+import { connection, sleep } from "../lib/connection.js";
+import { useEffect, useRef, useState } from "../lib/preact.js";
+import { hasEnded } from "./summary.js";
+
+/** @typedef {{conversation: api.ConversationSummary, items: api.TranscriptItem[], notes: api.InternalNote[]}} Reading */
+/** @typedef {{data?: Reading, error?: import("../lib/connect.js").ApiError}} State */
+
+const POLL_MS = 1_000;
+/** The reasons for which the user may not, or may no longer, see the conversation. */
+const NO_ACCESS = new Set(["CONVERSATION_NOT_FOUND", "CONVERSATION_LOST", "PERMISSION_DENIED", "FIELD_INVALID"]);
+
+/** Keeps the old array if nothing was added, so that a long transcript is not rendered again. @template T @param {T[]} old @param {T[]} added */
+const append = (old, added) => (added.length > 0 ? [...old, ...added] : old);
+
+/** Reads what follows `known`, and returns both. @param {string} id @param {Reading | undefined} known @param {AbortSignal} signal */
+async function readOn(id, known, signal) {
+  let [items, notes] = [known?.items ?? [], known?.notes ?? []];
+  for (;;) {
+    const cursor = { afterSequence: items.at(-1)?.sequence ?? 0, afterNote: notes.at(-1)?.number ?? 0 };
+    const page = await connection.call("SupervisorService/GetTranscript", { conversationId: id, pageSize: 1000, ...cursor }, { signal });
+    [items, notes] = [append(items, page.items), append(notes, page.notes)];
+    if (page.hasMore || page.hasMoreNotes) continue;
+    return { conversation: /** @type {api.ConversationSummary} */ (page.conversation), items, notes };
+  }
+}
+
+/**
+ * Follows a conversation until it ends. `reload` polls immediately. Use one component instance per conversation.
+ * @param {string} id
+ * @returns {import("../lib/hooks.js").Query<Reading>}
+ */
+export function useTranscript(id) {
+  const [state, setState] = useState(/** @type {State} */ ({}));
+  const [round, setRound] = useState(0);
+  const known = useRef(/** @type {Reading | undefined} */ (undefined));
+  useEffect(() => {
+    const controller = new AbortController();
+    const { signal } = controller;
+    void (async () => {
+      while (!signal.aborted) {
+        /** @type {State} */
+        const { data, error } = await readOn(id, known.current, signal).then((data) => ({ data }), (error) => ({ error: toApiError(error) }));
+        if (signal.aborted) return;
+        const isRefused = NO_ACCESS.has(error?.reason ?? "");
+        known.current = isRefused ? undefined : (data ?? known.current);
+        setState({ data: known.current, error });
+        if (isRefused || (data && hasEnded(data.conversation))) return;
+        await sleep(POLL_MS, signal);
+      }
+    })();
+    return () => controller.abort();
+  }, [id, round]);
+  return { data: state.data, error: state.error, reload: () => setRound((old) => old + 1) };
+}

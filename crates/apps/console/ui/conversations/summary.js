@@ -1,0 +1,72 @@
+// What a conversation's summary says, in words.
+
+import { icon } from "../components/icon.js";
+import { language, stripBidiControls } from "../lib/i18n.js";
+import { html } from "../lib/preact.js";
+import { t, translated } from "./messages.js";
+
+/** @typedef {import("../components/icon.js").IconName} IconName */
+
+/** The tone and icon of each state. @type {Partial<Record<api.ConversationState, [string, IconName]>>} */
+const LOOKS = {
+  CONVERSATION_STATE_QUEUED: ["warn", "clock"],
+  CONVERSATION_STATE_OFFERED: ["blue", "bell"],
+  CONVERSATION_STATE_ACTIVE: ["ok", "message-circle"],
+  CONVERSATION_STATE_ON_HOLD: ["neutral", "pause"],
+  CONVERSATION_STATE_WRAP_UP: ["violet", "pencil"],
+  CONVERSATION_STATE_CLOSED: ["neutral", "check"],
+  CONVERSATION_STATE_ABANDONED: ["bad", "log-out"],
+};
+
+/** @param {api.ConversationSummary} conversation */
+export function isWaiting({ state }) {
+  return state === "CONVERSATION_STATE_QUEUED" || state === "CONVERSATION_STATE_OFFERED";
+}
+
+/** Returns true while the customer is still in the conversation. @param {api.ConversationSummary} conversation */
+export function isLive(conversation) {
+  return !hasEnded(conversation) && conversation.state !== "CONVERSATION_STATE_WRAP_UP";
+}
+
+/** @param {api.ConversationSummary} conversation */
+export function hasEnded({ state }) {
+  return state === "CONVERSATION_STATE_CLOSED" || state === "CONVERSATION_STATE_ABANDONED";
+}
+
+/** Returns true unless the company's backend or a channel has identified the customer. @param {api.ConversationSummary} conversation */
+export function isAnonymous({ customer }) {
+  return customer.startsWith("anonymous:");
+}
+
+/** @param {api.ConversationSummary} conversation */
+export function customerName(conversation) {
+  return conversation.customerDisplayName || (isAnonymous(conversation) ? t("visitor") : conversation.customer);
+}
+
+/** Returns an agent's name if they appear in a transcript, and their ID otherwise. @param {string} agent @param {api.TranscriptItem[]} items */
+export function agentName(agent, items) {
+  const joined = items.findLast(({ change }) => change?.by?.kind === "KIND_AGENT" && change.by.name === agent);
+  return joined?.change?.by?.displayName || agent;
+}
+
+/** Returns the name of a language, or its tag if the browser does not know it. @param {string} tag */
+export function languageName(tag) {
+  try {
+    return new Intl.DisplayNames(language.value, { type: "language" }).of(tag) ?? tag;
+  } catch {
+    return stripBidiControls(tag);
+  }
+}
+
+/** @param {{conversation: api.ConversationSummary}} props */
+export function StateBadge({ conversation: { state, quarantined } }) {
+  if (quarantined) return html`<span class="badge bad">${icon("triangle-alert")}${t("quarantined")}</span>`;
+  const [tone, name] = LOOKS[state] ?? ["neutral", "info"];
+  return html`<span class="badge ${tone}">${icon(name)}${translated(state, state)}</span>`;
+}
+
+/** The customer's rating, or nothing. @param {{score: number}} props */
+export function Score({ score }) {
+  if (!score) return null;
+  return html`<span class="score sm soft num" role="img" aria-label=${t("score", { score })}>${icon("star", "xs")}${score}</span>`;
+}
