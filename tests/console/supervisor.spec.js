@@ -1,0 +1,246 @@
+// The conversations screen: monitoring, a supervisor's actions and their audit entries, and the details panel.
+
+import { serverStream } from "../../crates/apps/console/ui/lib/connect.js";
+import { apiClient } from "./support/cluster.js";
+import { acceptOffer, goReady, transcript } from "./support/desk.js";
+import { HOSTILE, PASSWORD, createTeam, expect, expectAccessible, newId, signIn, test as base } from "./support/fixtures.js";
+
+const test = base.extend({
+  /** Opens a stream until the test ends, and returns the array that collects its responses. */
+  follow: async ({ cluster }, use) => {
+    const controller = new AbortController();
+    await use((method, request, token, onResponse) => {
+      const [responses, { signal }] = [[], controller];
+      void (async () => {
+        for await (const response of serverStream(cluster.url, method, request, { token, signal })) {
+          responses.push(response);
+          await onResponse?.(response);
+        }
+      })().catch((error) => signal.aborted || Promise.reject(error));
+      return responses;
+    });
+    controller.abort();
+  },
+  /** Logs in a ready agent who accepts every offer, and returns the responses on their stream. */
+  startAgent: async ({ cluster, follow }, use) => {
+    const timers = [];
+    await use(async (agent) => {
+      const { token } = await apiClient(cluster.url)("AuthService/SignIn", { name: agent, password: PASSWORD });
+      const api = apiClient(cluster.url, token);
+      const hello = { agent, requestId: newId(), deviceId: newId(), status: { ready: true } };
+      const { session, heartbeatMs } = await api("AgentService/LogIn", hello);
+      timers.push(setInterval(() => api("AgentService/Heartbeat", { agent, session }).catch(() => {}), Number(heartbeatMs)));
+      const accept = ({ offerId, ownerEpoch }) => api("AgentService/AcceptOffer", { agent, session, requestId: newId(), offerId, ownerEpoch });
+      return follow("AgentService/AgentSession", { hello: { ...hello, requestId: newId(), session } }, token, ({ offer }) => offer && accept(offer));
+    });
+    timers.forEach(clearInterval);
+  },
+});
+
+const button = (scope, name) => scope.getByRole("button", { name, exact: true });
+const details = (page) => page.getByRole("region", { name: "Details" });
+const header = (page) => page.getByRole("region", { name: "Conversation", exact: true }).locator("header");
+
+/** Returns the actions that a user performed on a conversation, according to the audit log. */
+async function auditedActions({ api }, user, target) {
+  const { entries } = await api("AuditService/ListAuditEntries", { principal: `user:${user}`, target, outcome: "OK" });
+  return entries.map(({ action }) => action.split(".")[1]);
+}
+
+/** Returns a conversation's state, queue and agent, such as `ACTIVE billing ada`. */
+async function whereIs({ api }, conversationId) {
+  const { state, queue, agent } = (await api("SupervisorService/GetConversation", { conversationId })).conversation;
+  return `${state.replace("CONVERSATION_STATE_", "")} ${queue} ${agent}`.trim();
+}
+
+async function chooseFromMenu(page, action) {
+  await button(page, "More actions").click();
+  await page.getByRole("menuitem", { name: action }).click();
+}
+
+async function confirm(page, action, reason) {
+  const dialog = page.getByRole("dialog");
+  await dialog.getByLabel("Reason, for the audit log").fill(reason);
+  await button(dialog, action).click();
+  await expect(dialog).toBeHidden();
+}
+
+async function expectNoOverflow(page) {
+  const tooWide = (all) => all.filter((element) => element.scrollWidth > element.clientWidth).map((element) => element.className);
+  expect(await page.locator("html, main, main .scroll").evaluateAll(tooWide)).toEqual([]);
+}
+
+test("a supervisor monitors, whispers and barges in, and only the barge reaches the customer", async ({ page, cluster, team, startAgent, follow }) => {
+  const agentStream = await startAgent(team.agent);
+  const { conversationId, api: customer } = await team.openConversation("My booking is missing", HOSTILE);
+  const customerStream = follow("ConversationService/StreamConversation", { start: { conversationId } }, "dev");
+  const visitor = { email: "casey@example.com", timeZone: "Asia/Shanghai", pageUrl: "https://example.com/help" };
+  await customer("WidgetService/SetVisitorDetails", { requestId: newId(), conversationId, details: visitor });
+
+  await signIn(page, cluster.url, team.supervisor, `/conversations?agent=${team.agent}`);
+  await page.getByRole("link", { name: /onerror.*Ada Lovelace/ }).click();
+  await expect(transcript(page)).toContainText("My booking is missing");
+  await customer("ConversationService/Send", { requestId: newId(), conversationId, text: "W".repeat(60_000) });
+  await customer("ConversationService/Send", { requestId: newId(), conversationId, text: HOSTILE });
+  await expect(transcript(page).getByText("My booking is missing")).toHaveCount(1);
+  await expect(transcript(page)).toContainText("WWWW");
+  await expect(details(page)).toContainText(/Not verified.*Unverified.*casey@example.com.*in Shanghai/s);
+
+  const whisper = page.getByRole("textbox", { name: "Whisper" });
+  await whisper.fill("Waive the fee");
+  await whisper.dispatchEvent("keydown", { key: "Enter", isComposing: true });
+  await page.reload();
+  await expect(whisper).toHaveValue("Waive the fee");
+  await expect(transcript(page)).not.toContainText("Waive the fee");
+  await expectAccessible(page, "supervisor-whisper");
+  await expectNoOverflow(page);
+
+  // The whisper's draft does not follow into the mode that the customer sees.
+  await button(page, "Barge in").click();
+  const barge = page.getByRole("textbox", { name: "Barge in" });
+  await expect(barge).toHaveValue("");
+  await expect(barge).toHaveAccessibleDescription("The customer will see this");
+  await button(page, "Whisper").click();
+  await whisper.press("Enter");
+  await expect(whisper).toHaveValue("");
+  await expect.poll(() => agentStream.map(({ note }) => note?.note.text)).toContain("Waive the fee");
+
+  await button(page, "Barge in").click();
+  await barge.fill("x".repeat(70_000));
+  await barge.press("Enter");
+  await expect(page.getByRole("alert")).toContainText("The text is too long.");
+  await expect(barge).toHaveValue("x".repeat(70_000));
+  await barge.fill("Your refund is approved");
+  await barge.press("Enter");
+  await expect(transcript(page)).toContainText(/Waive the fee.*Your refund is approved/s);
+  await expectAccessible(page, "supervisor-barge");
+
+  await expect.poll(() => JSON.stringify(customerStream)).toContain("Your refund is approved");
+  const customerView = JSON.stringify([customerStream, await customer("ConversationService/GetTranscript", { conversationId })]);
+  expect(customerView).not.toContain("Waive");
+  expect(await whereIs(cluster, conversationId)).toBe(`ACTIVE ${team.queue} ${team.agent}`);
+  await expect.poll(() => auditedActions(cluster, team.supervisor, conversationId)).toEqual(expect.arrayContaining(["GetTranscript", "Whisper", "Barge"]));
+});
+
+test("a supervisor assigns, transfers, requeues and closes, and each action is audited", async ({ page, cluster, team, startAgent }) => {
+  const other = await createTeam(cluster);
+  const { conversationId } = await team.openConversation();
+  const expectAt = (place) => expect.poll(() => whereIs(cluster, conversationId)).toBe(place);
+  const dialog = page.getByRole("dialog");
+  await signIn(page, cluster.url, team.supervisor, `/conversations?queue=${team.queue}`);
+  await page.getByRole("link", { name: /Casey Customer/ }).click();
+  await page.getByRole("tab", { name: "Routing" }).click();
+  await expect(details(page)).toContainText("No eligible agent is signed in.");
+  await expectAccessible(page, "supervisor-waiting");
+
+  // A refused action keeps its dialog and its input.
+  await button(page, "Assign").click();
+  await dialog.getByRole("radio", { name: /Ben Okafor/ }).check();
+  await dialog.getByLabel("Reason").fill("Ben knows this customer");
+  await button(dialog, "Assign").click();
+  await expect(dialog.getByRole("alert")).toBeVisible();
+  await expectAccessible(page, "supervisor-assign");
+  await startAgent(team.colleague);
+  await expectAt(`ACTIVE ${team.queue} ${team.colleague}`);
+  await button(dialog, "Cancel").click();
+
+  await expect(header(page)).toContainText("Active");
+  await chooseFromMenu(page, "Return to queue");
+  await confirm(page, "Return to queue", "Ben has to leave");
+  await expectAt(`QUEUED ${team.queue}`);
+  await expect(details(page)).toContainText(/Offered to Ben Okafor.*Returned to the queue.*Ben has to leave/s);
+
+  await button(page, "Assign").click();
+  await dialog.getByRole("radio", { name: /Ben Okafor/ }).check();
+  await confirm(page, "Assign", "Ben is back");
+  await expectAt(`ACTIVE ${team.queue} ${team.colleague}`);
+
+  await startAgent(team.agent);
+  await expect(header(page)).toContainText("Active");
+  await chooseFromMenu(page, "Transfer");
+  await button(dialog, "Agent").click();
+  await dialog.getByLabel("Find an agent").fill("love");
+  await dialog.getByRole("radio", { name: /Ada Lovelace/ }).check();
+  await confirm(page, "Transfer", "Ada speaks German");
+  await expect(header(page)).toContainText(/Active.*Ada Lovelace/s);
+
+  await chooseFromMenu(page, "Transfer");
+  await button(dialog, "Site").click();
+  await dialog.getByRole("radio", { name: /Frankfurt/ }).check();
+  await expectAccessible(page, "supervisor-transfer");
+  await confirm(page, "Transfer", "Any other agent in Frankfurt");
+  await expectAt(`ACTIVE ${team.queue} ${team.colleague}`);
+
+  await chooseFromMenu(page, "Transfer");
+  await dialog.getByRole("radio", { name: other.queue }).check();
+  await confirm(page, "Transfer", "Wrong queue");
+  await expectAt(`QUEUED ${other.queue}`);
+
+  await expect(header(page)).toContainText("Waiting");
+  await button(page, "More actions").click();
+  await expect(page.getByRole("menuitem")).toHaveText(["Take over", "Transfer", "Close conversation"]);
+  await page.getByRole("menuitem", { name: "Close conversation" }).click();
+  await confirm(page, "Close conversation", "Duplicate");
+  await expect(header(page)).toContainText("Closed");
+  await expect(header(page).getByRole("button")).toHaveCount(0);
+  await expect(page.getByRole("textbox", { name: "Whisper" })).toBeHidden();
+
+  const writes = async () => (await auditedActions(cluster, team.supervisor, conversationId)).filter((name) => !/^(Get|Explain|List)/.test(name));
+  const transfers = Array(3).fill("TransferConversation");
+  await expect.poll(writes).toEqual(["EndConversation", ...transfers, "AssignConversation", "RequeueConversation"]);
+});
+
+test("a supervisor finds past conversations, reads earlier ones and tags them", async ({ page, cluster, team }) => {
+  const first = await team.openConversation("Where is my parcel?");
+  await cluster.api("DeskService/SetDisposition", { requestId: newId(), conversationId: first.conversationId, disposition: "follow-up", summary: "Call back" });
+  await cluster.api("SupervisorService/EndConversation", { requestId: newId(), conversationId: first.conversationId, reason: "Done" });
+  await first.api("ConversationService/Rate", { requestId: newId(), conversationId: first.conversationId, score: 4, comment: "Quick help" });
+  const { conversationId } = await first.api("ConversationService/Open", { requestId: newId(), text: "It is still missing", displayName: "Casey Customer" });
+  const { account, queue } = team;
+  await Promise.all(Array.from({ length: 51 }, (_, at) => cluster.api("ConversationService/Open", { requestId: newId(), account, queue, customer: `customer-${at}` })));
+
+  // A part of the panel that fails blocks nothing else.
+  await page.route("**/GetVisitorDetails", (route) => route.fulfill({ status: 500, json: { code: "internal", reason: "INTERNAL", message: "broken" } }));
+  await signIn(page, cluster.url, team.supervisor, `/conversations?queue=${team.queue}`);
+  const rows = page.getByRole("tabpanel", { name: /Waiting|Ended/ }).getByRole("link");
+  await expect(rows).toHaveCount(50);
+  await button(page, "Show more").click();
+  await expect(rows).toHaveCount(52);
+
+  const jump = page.getByLabel("Go to conversation ID");
+  await jump.fill("c1-99999999");
+  await jump.press("Enter");
+  await expect(page.getByText("Conversation not available")).toBeVisible();
+  await jump.fill(conversationId);
+  await jump.press("Enter");
+  await expect(details(page).getByRole("group", { name: "From the widget" })).toContainText("Broken");
+
+  const tags = details(page).getByRole("group", { name: "Tags" });
+  for (const tag of ["Refund", "<img src=x onerror=alert(1)>"]) {
+    await tags.getByLabel("Add a tag").fill(tag);
+    await tags.getByLabel("Add a tag").press("Enter");
+    await expect(tags.getByRole("listitem").filter({ hasText: tag })).toBeVisible();
+  }
+  await button(tags, "Remove tag refund").click();
+  await expect(tags.getByRole("listitem")).toHaveText(["<img src=x onerror=alert(1)>"]);
+  expect((await cluster.api("DeskService/GetAnnotations", { conversationId })).tags).toEqual(["<img src=x onerror=alert(1)>"]);
+
+  const earlier = details(page).getByRole("group", { name: "Earlier conversations" });
+  await earlier.getByRole("button", { name: "Rated 4 of 5" }).click();
+  await expect(transcript(page.getByRole("dialog"))).toContainText("Where is my parcel?");
+  await expectAccessible(page, "supervisor-earlier");
+  await page.keyboard.press("Escape");
+
+  await earlier.getByRole("link", { name: "All" }).click();
+  await expect(rows).toHaveText([/Casey Customer.*Closed/s]);
+  await rows.click();
+  await expect(details(page)).toContainText(/Quick help.*Follow-up.*Call back/s);
+  await button(page, "Filters").click();
+  await page.getByLabel("Ended until").fill("2020-01-01");
+  await expectAccessible(page, "supervisor-filters");
+  await button(page, "Apply").click();
+  await expect(page.getByText("No conversations match the filters")).toBeVisible();
+  await expect(page).toHaveURL(/to=2020-01-01/);
+  await page.getByRole("button", { name: /^Remove filter Ended until/ }).click();
+  await expect(rows).toHaveCount(1);
+});
