@@ -28,7 +28,7 @@ export async function createTeam({ api, url }, { site = "fra", queueOptions = 'w
   const withSkill = (await api("ConfigEditorService/EditRoutingConfig", { toml, edits })).toml;
   await api("ClusterService/ApplyRoutingConfig", { requestId: newId(), toml: withSkill, expectedVersion: version });
   await extendRoutingConfig(api, [
-    `[queue.${team.queue}]\nskills = { skill-${id} = 1 }\n${queueOptions}\n`,
+    `[queue.${team.queue}]\nskills = { skill-${id} = 1 }\noverflow = [{ after = "10m", any_agent = true }]\n${queueOptions}\n`,
     `[channel_account.${team.account}]\nchannel = "web"\nsite = "${site}"\nqueue = "${team.queue}"\n`,
     ...people.map(agent),
   ].join("\n"));
