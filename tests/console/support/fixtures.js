@@ -16,7 +16,7 @@ export const HOSTILE = '<img src=x onerror=alert(1)><script>alert(1)</script> ja
 
 /**
  * Adds a queue, a channel account with a widget, two agents and a supervisor, all with unique names, so that tests
- * can share a cluster. The account's conversations enter the queue unless an intake rule matches their language.
+ * can share a cluster. It removes the sample's intake rules, which would route the widget's conversations by language.
  */
 export async function createTeam({ api, url }, { site = "fra", queueOptions = 'wrap_up = "mandatory"' } = {}) {
   const id = newId().slice(0, 6);
@@ -24,7 +24,7 @@ export async function createTeam({ api, url }, { site = "fra", queueOptions = 'w
   const people = [[team.agent, "Ada Lovelace", "ROLE_AGENT"], [team.colleague, "Ben Okafor", "ROLE_AGENT"], [team.supervisor, "Sue Tanaka", "ROLE_SUPERVISOR"]];
   const agent = ([name, displayName]) => `[agent.${name}]\nname = "${displayName}"\nsite = "${site}"\nteam = "${team.team}"\nskills = { skill-${id} = 5 }\n`;
   const { version, toml } = await api("ClusterService/GetRoutingConfig");
-  const edits = [{ path: ["skill", `skill-${id}`], valueJson: '"A test skill"' }];
+  const edits = [{ path: ["skill", `skill-${id}`], valueJson: '"A test skill"' }, { path: ["intake"] }];
   const withSkill = (await api("ConfigEditorService/EditRoutingConfig", { toml, edits })).toml;
   await api("ClusterService/ApplyRoutingConfig", { requestId: newId(), toml: withSkill, expectedVersion: version });
   await extendRoutingConfig(api, [

@@ -30,8 +30,11 @@ function icon(name) {
   const attributes = (text) => Object.fromEntries([...text.matchAll(/([\w-]+)="([^"]*)"/g)].map((match) => match.slice(1)));
   return `  "${name}": ${JSON.stringify([...shapes].map(([, tag, text]) => [tag, attributes(text)]))},\n`;
 }
-const icons = read("tools/icons.txt").trim().split("\n").map(icon).join("");
-files.set("icons.js", `// lucide-static ${version("lucide-static")}. See LICENSES.txt.\nexport const ICONS = {\n${icons}};\n`);
+// The widget has a size limit, and so a list of its own.
+for (const list of ["icons", "widget-icons"]) {
+  const icons = read(`tools/${list}.txt`).trim().split("\n").map(icon).join("");
+  files.set(`${list}.js`, `// lucide-static ${version("lucide-static")}. See LICENSES.txt.\nexport const ICONS = {\n${icons}};\n`);
+}
 
 const packages = [...new Set(MODULES.map((module) => module[2])), "lucide-static"];
 const license = (name) => `==== ${name} ====\n\n${read(`node_modules/${name}/LICENSE`).replace(/[ \t\r]+$/gm, "").trim()}\n`;

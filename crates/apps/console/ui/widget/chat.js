@@ -1,0 +1,141 @@
+// The conversation view: its header, the place in the queue, and the composer.
+
+import { connection } from "../lib/connection.js";
+import { number } from "../lib/format.js";
+import { isSendKey } from "../lib/hooks.js";
+import { html, useEffect, useLayoutEffect, useRef, useState } from "../lib/preact.js";
+import { ConfirmEnd, Ended } from "./ending.js";
+import { t } from "./messages.js";
+import { Face, IconButton, MinimizeButton, Problem, authorName, catchFocus, companyText, icon, opensText, waitText } from "./parts.js";
+import { isIdentityRefused } from "./session.js";
+import { Transcript } from "./transcript.js";
+
+/** @typedef {import("./session.js").Session} Session */
+/** @typedef {import("./conversation.js").Conversation} Conversation */
+
+const ANNOUNCE_INTERVAL_MS = 15_000;
+
+/** Tells screen readers about a text, at most once in an interval. @param {{text: string}} props */
+function Announcement({ text }) {
+  const [spoken, setSpoken] = useState({ text: "", atMs: 0 });
+  useEffect(() => {
+    if (text === spoken.text) return undefined;
+    const timer = setTimeout(() => setSpoken({ text, atMs: Date.now() }), spoken.atMs + ANNOUNCE_INTERVAL_MS - Date.now());
+    return () => clearTimeout(timer);
+  }, [text]);
+  return html`<p class="sr" role="status">${spoken.text}</p>`;
+}
+
+/** @param {{summary: api.CustomerConversationSummary}} props */
+function Place({ summary: { position, waitEstimate } }) {
+  // A conversation that is being offered to an agent has no position, and is next.
+  const [place, wait] = [Math.max(1, position), waitEstimate && waitText(waitEstimate)];
+  return html`<div class="box lift stack place">
+    <dl>
+      <div><dt>${t("place")}</dt><dd>${number(place)}</dd></div>
+      <div><dt>${t("wait")}</dt><dd class=${wait ? "" : "unknown"}>${wait ?? t(position ? "waitUnknown" : "waitOver")}</dd></div>
+    </dl>
+    <p class="row top note muted">${icon("shield-check", "s")}${t("keepsPlace")}</p>
+    <${Announcement} text=${t(wait ? "placeAndWait" : "placeOnly", { place, wait: wait ?? "" })} />
+  </div>`;
+}
+
+/** @param {import("../lib/connect.js").ApiError} error */
+function refusalText({ reason, metadata, customerText }) {
+  if (reason === "QUEUE_CLOSED") return customerText || `${companyText("closed") || t("refusedClosed")} ${opensText(Number(metadata.opensWallMs))}`;
+  if (reason.startsWith("QUEUE_")) return customerText || t("refusedBusy");
+  if (reason === "MESSAGE_TOO_LARGE") return t("refusedLong");
+  if (reason === "CONVERSATION_FULL") return t("refusedFull");
+  return t(reason.startsWith("CONVERSATION_") ? "refusedEnded" : "refused");
+}
+
+/** @param {{session: Session, onSent: () => void}} props */
+function Composer({ session: { draft, outbox, conversation }, onSent }) {
+  const form = useRef(/** @type {HTMLFormElement | null} */ (null));
+  useLayoutEffect(() => {
+    const field = form.current?.querySelector("textarea");
+    if (!field) return;
+    field.style.height = "";
+    if (draft.value && field.scrollHeight > 0) field.style.height = `${field.scrollHeight}px`;
+  }, [draft.value]);
+  /** @param {string} text */
+  function edit(text) {
+    draft.value = text;
+    conversation.setTyping(text !== "");
+  }
+  /** @param {Event} event */
+  function send(event) {
+    event.preventDefault();
+    const text = draft.peek().trim();
+    if (!text) return;
+    edit("");
+    outbox.add(text);
+    form.current?.querySelector("textarea")?.focus();
+    onSent();
+  }
+  return html`<form ref=${form} class="input write" onSubmit=${send}>
+    <textarea ref=${catchFocus} rows="1" dir="auto" enterkeyhint="send" aria-label=${t("message")} value=${draft.value}
+      placeholder=${t(conversation.isWaiting.value ? "writeWaiting" : "write")}
+      onInput=${(/** @type {{currentTarget: HTMLTextAreaElement}} */ event) => edit(event.currentTarget.value)}
+      onKeyDown=${(/** @type {KeyboardEvent} */ event) => isSendKey(event) && send(event)} />
+    <button class="btn square primary" aria-label=${t("send")}>${icon("arrow-up")}</button>
+  </form>`;
+}
+
+/** @param {{conversation: Conversation, onBack: () => void, onEnd: () => void}} props */
+function Header({ conversation, onBack, onEnd }) {
+  const { summary, isWaiting, hasEnded } = conversation;
+  const agent = isWaiting.value ? undefined : conversation.agent.value;
+  const isHeld = summary.value?.state === "CONVERSATION_STATE_ON_HOLD";
+  const status = hasEnded.value ? t("ended") : isWaiting.value ? t("finding") : isHeld ? t("held") : agent ? authorName() : t("writeToUs");
+  return html`<header>
+    <${IconButton} label=${t("back")} name="chevron-left" onClick=${onBack} />
+    <${Face} author=${agent} size="m" />
+    <div class="grow"><h1 class="clip" dir="auto">${authorName(agent)}</h1><p class="sm clip" dir="auto">${status}</p></div>
+    ${summary.value && !hasEnded.value && html`<button type="button" class="btn small outlined" onClick=${onEnd}>${t("end")}</button>`}
+    <${MinimizeButton} />
+  </header>`;
+}
+
+/** @param {{session: Session, onBack: () => void, onRestart: () => void}} props */
+export function Chat({ session, onBack, onRestart }) {
+  const { conversation, outbox } = session;
+  const [confirmingId, setConfirmingId] = useState("");
+  const scroller = useRef(/** @type {HTMLElement | null} */ (null));
+  useEffect(() => {
+    const markRead = () => document.hidden || conversation.markRead();
+    markRead();
+    document.addEventListener("visibilitychange", markRead);
+    return () => document.removeEventListener("visibilitychange", markRead);
+  }, [conversation.items.value, conversation.shared.value]);
+  function restart() {
+    onRestart();
+    conversation.select("");
+    outbox.refusal.value = undefined;
+  }
+  const [summary, typist, refusal] = [conversation.summary.value, conversation.typist.value, outbox.refusal.value];
+  return html`<${Header} conversation=${conversation} onBack=${onBack} onEnd=${() => setConfirmingId(conversation.id.peek())} />
+    <div aria-live="polite">
+      ${connection.reconnecting.value && html`<p class="banner warn offline">${icon("wifi-off")}<span><b>${t("reconnecting")}</b> ${t("keepWriting")}</span></p>`}
+    </div>
+    <div ref=${scroller} class="thread" role="group" tabindex="0" aria-label=${t("history")}>
+      <div class="pane">
+        <${Transcript} session=${session} />
+        ${typist && html`<div class="msg">
+          <${Face} author=${typist} /><p class="bubble typing"><i /><i /><i /><span class="sr">${t("typing", { name: authorName(typist) })}</span></p>
+        </div>`}
+        ${summary && conversation.isWaiting.value && html`<${Place} summary=${summary} />`}
+        ${conversation.hasEnded.value && html`<${Ended} conversation=${conversation} onRestart=${restart} />`}
+      </div>
+    </div>
+    <div class="stack dock">
+      ${refusal && html`<${Problem} text=${refusalText(refusal)} />`}
+      ${isIdentityRefused.value && html`<${Problem} text=${t("identityRefused")} />`}
+      ${outbox.hasFailed.value && outbox.entries.value.length > 0 && html`<${Problem} text=${t("failed")}>
+        <button type="button" class="btn small" onClick=${() => outbox.flush()}>${t("retry")}</button>
+      <//>`}
+      ${!conversation.hasEnded.value && (confirmingId === summary?.conversationId
+        ? html`<${ConfirmEnd} conversation=${conversation} onCancel=${() => setConfirmingId("")} />`
+        : html`<${Composer} session=${session} onSent=${() => scroller.current?.scrollTo(0, 0)} />`)}
+    </div>`;
+}

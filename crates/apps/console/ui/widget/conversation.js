@@ -1,0 +1,150 @@
+// The customer's current conversation, kept up to date from its stream.
+//
+// Each tab has its own stream. The tabs share the conversation's ID and the read positions through storage.
+
+import { connection, newId, sleep } from "../lib/connection.js";
+import { batch, computed, effect, signal, untracked } from "../lib/preact.js";
+import { storedSignal } from "../lib/storage.js";
+
+/** What the server does not store. `read` and `readByAgent` are sequence numbers. */
+const BLANK = { id: "", read: 0, readByAgent: 0, isDescribed: false, survey: /** @type {"" | "sent" | "skipped"} */ ("") };
+const TYPING_REPEAT_MS = 3_000;
+const TYPING_EXPIRY_MS = 6_000;
+
+/** @param {api.CustomerTranscriptItem} item */
+export const isFromCustomer = (item) => item.message?.author?.kind === "KIND_CUSTOMER";
+
+export class Conversation {
+  summary = signal(/** @type {api.CustomerConversationSummary | undefined} */ (undefined));
+  items = signal(/** @type {api.CustomerTranscriptItem[]} */ ([]));
+  /** The staff member who is typing. */
+  typist = signal(/** @type {api.CustomerAuthor | undefined} */ (undefined));
+  /** The conversation's ID, or empty before the first message. */
+  id = computed(() => this.shared.value.id);
+  isWaiting = computed(() => /QUEUED|OFFERED/.test(this.summary.value?.state ?? ""));
+  hasEnded = computed(() => /WRAP_UP|CLOSED|ABANDONED/.test(this.summary.value?.state ?? ""));
+  /** The agent who joined most recently. */
+  agent = computed(() => this.items.value.findLast((item) => item.change?.kind === "KIND_JOINED")?.change?.by);
+  unread = computed(() => this.items.value.slice(this.shared.value.read).filter((item) => item.message && !isFromCustomer(item)).length);
+  /** The sequence number up to which staff have read. Receipts are not stored, but a reply implies one. */
+  readByAgent = computed(() => {
+    const reply = this.items.value.findLast((item) => item.message && !isFromCustomer(item));
+    return Math.max(this.shared.value.readByAgent, Number(reply?.sequence ?? 0));
+  });
+
+  #signal;
+  #typingSentMs = 0;
+  #typistTimer = 0;
+
+  /** @param {string} key The prefix of the storage keys. @param {AbortSignal} signal Ends the session. */
+  constructor(key, signal) {
+    this.shared = storedSignal(`${key}.conversation`, BLANK);
+    this.#signal = signal;
+  }
+
+  /** Follows the current conversation. @param {() => Promise<unknown>} describe Stores the visitor's details with it. */
+  start(describe) {
+    const stop = effect(() => {
+      const [id, following] = [this.id.value, new AbortController()];
+      untracked(() => {
+        [this.summary.value, this.items.value, this.typist.value] = [undefined, [], undefined];
+        if (!id) return;
+        void this.#follow(id, following);
+        if (this.shared.value.isDescribed) return;
+        describe().then(() => following.signal.aborted || this.update({ isDescribed: true }), () => {});
+      });
+      return () => following.abort();
+    });
+    this.#signal.addEventListener("abort", stop);
+  }
+
+  /** Switches every tab to another conversation, or to none. @param {string} id */
+  select(id) {
+    if (id !== this.id.peek()) this.shared.value = { ...BLANK, id };
+  }
+
+  /** @param {Partial<typeof BLANK>} changes */
+  update(changes) {
+    this.shared.value = { ...this.shared.peek(), ...changes };
+  }
+
+  /** @param {string} conversationId @param {AbortController} following */
+  async #follow(conversationId, following) {
+    /** @type {api.CustomerTranscriptItem[]} */
+    const received = [];
+    while (!following.signal.aborted) {
+      const attempt = new AbortController();
+      /** @param {api.StreamConversationResponse} response */
+      const onResponse = ({ welcome, summary = welcome?.conversation, item, indicator }) => batch(() => {
+        if (summary) this.summary.value = summary;
+        if (indicator) this.#onIndicator(indicator);
+        if (item && Number(item.sequence) > received.length + 1) return attempt.abort();
+        if (item && Number(item.sequence) > received.length) received.push(item);
+        if (item && !isFromCustomer(item)) this.typist.value = undefined;
+        // A backlog is rendered once, when it is complete.
+        if (received.length < Number(this.summary.peek()?.lastSequence)) return;
+        if (received.length !== this.items.peek().length) this.items.value = [...received];
+        if (this.hasEnded.peek()) following.abort();
+      });
+      const request = () => ({ start: { conversationId, cursor: received.length } });
+      const signal = AbortSignal.any([following.signal, attempt.signal]);
+      const error = await connection.stream("ConversationService/StreamConversation", request, onResponse, signal).catch((it) => it);
+      if (following.signal.aborted) return;
+      if (["CONVERSATION_NOT_FOUND", "CONVERSATION_LOST"].includes(error?.reason)) return this.select("");
+      if (error?.reason === "CURSOR_OUT_OF_RANGE") received.length = 0;
+      await sleep(error ? 3_000 : 100, following.signal);
+    }
+  }
+
+  /** @param {api.CustomerIndicator} indicator */
+  #onIndicator({ author, typing, readSequence }) {
+    if (author?.kind === "KIND_CUSTOMER") return;
+    if (Number(readSequence) > this.shared.peek().readByAgent) this.update({ readByAgent: Number(readSequence) });
+    if (!typing && Number(readSequence) > 0) return;
+    this.typist.value = typing ? author : undefined;
+    clearTimeout(this.#typistTimer);
+    this.#typistTimer = setTimeout(() => (this.typist.value = undefined), TYPING_EXPIRY_MS);
+  }
+
+  /** Records that the customer has seen the whole transcript. */
+  markRead() {
+    const read = this.items.peek().length;
+    if (read <= this.shared.peek().read) return;
+    const hasNews = this.unread.peek() > 0;
+    this.update({ read });
+    if (hasNews) this.#indicate(Date.now() - this.#typingSentMs < TYPING_REPEAT_MS, read);
+  }
+
+  /** @param {boolean} typing */
+  setTyping(typing) {
+    const sinceMs = Date.now() - this.#typingSentMs;
+    if (typing ? sinceMs < TYPING_REPEAT_MS : sinceMs > TYPING_EXPIRY_MS) return;
+    this.#typingSentMs = typing ? Date.now() : 0;
+    this.#indicate(typing, 0);
+  }
+
+  /** Sends an indicator once. A late one is useless. @param {boolean} typing @param {number} readSequence */
+  #indicate(typing, readSequence) {
+    if (!this.id.peek() || this.hasEnded.peek()) return;
+    const request = { conversationId: this.id.peek(), typing, readSequence };
+    connection.call("ConversationService/SendIndicator", request, { signal: this.#signal, patienceMs: 0 }).catch(() => {});
+  }
+
+  async end() {
+    const request = { conversationId: this.id.peek(), requestId: newId() };
+    await connection.call("ConversationService/Close", request, { signal: this.#signal }).catch(ignoring("CONVERSATION_CLOSED"));
+  }
+
+  /** @param {number} score @param {string} comment */
+  async rate(score, comment) {
+    const request = { conversationId: this.id.peek(), requestId: newId(), score, comment };
+    // A second rating is not allowed, so this refusal means that an earlier attempt succeeded.
+    await connection.call("ConversationService/Rate", request, { signal: this.#signal }).catch(ignoring("NOT_ALLOWED"));
+    if (request.conversationId === this.id.peek()) this.update({ survey: "sent" });
+  }
+}
+
+/** @param {string} reason */
+const ignoring = (reason) => (/** @type {{reason: string}} */ error) => {
+  if (error.reason !== reason) throw error;
+};

@@ -1,0 +1,75 @@
+// The first view: the greeting, the availability, and the pre-chat form.
+
+import { Field } from "../components/field.js";
+import { connection } from "../lib/connection.js";
+import { useQuery } from "../lib/hooks.js";
+import { html } from "../lib/preact.js";
+import { t } from "./messages.js";
+import { Face, MinimizeButton, Problem, catchFocus, companyName, companyText, icon, opensText, refreshWidget, waitText, widget } from "./parts.js";
+import { isIdentityRefused } from "./session.js";
+
+/** @typedef {import("./session.js").Session} Session */
+
+const REFRESH_MS = 5_000;
+
+/** Returns the availability's tone, heading and detail. */
+function availability() {
+  const { availability, waitEstimate, opensWallMs } = widget.value ?? {};
+  const wait = waitEstimate && t("repliesIn", { wait: waitText(waitEstimate) });
+  if (availability === "AVAILABILITY_CLOSED") return ["neutral", t("closed"), opensText(Number(opensWallMs)) || t("tryLater")];
+  if (connection.reconnecting.value) return ["neutral", t("writeToUs"), t("reconnecting")];
+  if (availability === "AVAILABILITY_ONLINE") return ["ok", t("online"), wait ?? t("repliesSoon")];
+  return availability === "AVAILABILITY_AWAY" ? ["warn", t("away"), wait ?? t("repliesLater")] : ["neutral", t("writeToUs"), t("repliesLater")];
+}
+
+/** Asks only for what is not known yet. @param {{session: Session, onStart: () => void}} props */
+function StartForm({ session, onStart }) {
+  const { conversation } = session;
+  const isOngoing = !!conversation.id.value && !conversation.hasEnded.value;
+  const asksName = !isOngoing && widget.value?.appearance?.askName && !session.name;
+  const asksEmail = !isOngoing && widget.value?.appearance?.askEmail && !session.email;
+  if (!isOngoing && widget.value?.availability === "AVAILABILITY_CLOSED") {
+    return companyText("closed") ? html`<p class="soft wrap" dir="auto">${companyText("closed")}</p>` : null;
+  }
+  /** @param {SubmitEvent & {currentTarget: HTMLFormElement}} event */
+  function submit(event) {
+    event.preventDefault();
+    if (asksName || asksEmail) session.entered.value = { ...session.entered.peek(), ...Object.fromEntries(new FormData(event.currentTarget)) };
+    if (!isOngoing) conversation.select("");
+    session.outbox.refusal.value = undefined;
+    onStart();
+  }
+  const first = (/** @type {HTMLElement | null} */ form) => catchFocus(form?.querySelector("input, button") ?? null);
+  return html`<form class="stack" ref=${first} onSubmit=${submit}>
+    ${asksName && html`<${Field} label=${t("name")} name="name" required pattern=".*\\S.*" maxlength="100" autocomplete="name" dir="auto" />`}
+    ${asksEmail && html`<${Field} label=${t("email")} name="email" type="email" required maxlength="254" autocomplete="email" />`}
+    <button class="btn primary big">
+      ${icon("message-square")}${t(isOngoing ? "continue" : "start")}
+      ${isOngoing && conversation.unread.value > 0 && html`<span class="count danger">${conversation.unread.value}</span>`}
+    </button>
+  </form>`;
+}
+
+/** @param {{session?: Session, onStart: () => void}} props */
+export function Home({ session, onStart }) {
+  useQuery(async (signal) => document.hidden || refreshWidget(signal), [], REFRESH_MS);
+  const [tone, heading, detail] = availability();
+  const greeting = companyText("greeting");
+  const hello = session?.name ? t("helloName", { name: session.name }) : t("hello");
+  return html`<div class="home">
+    <header class="hero">
+      <div class="row"><${Face} size="m" /><h1 class="grow clip" dir="auto">${companyName()}</h1><${MinimizeButton} /></div>
+      <h2 class="wrap ${greeting.length > 80 ? "long" : ""}" dir="auto">${greeting || html`<span class="clip">${hello}</span>${t("greeting")}`}</h2>
+    </header>
+    <div class="pane">
+      <div class="box lift stack">
+        <div><h3>${heading}</h3><p class="row detail muted"><span class="dot ${tone}" />${detail}</p></div>
+        ${isIdentityRefused.value ? html`<${Problem} text=${t("identityRefused")} />` : session && html`<${StartForm} session=${session} onStart=${onStart} />`}
+      </div>
+      ${session?.conversation.hasEnded.value && html`<button type="button" class="box row option" onClick=${onStart}>
+        <span class="tile accent">${icon("history")}</span><b class="grow">${t("lastChat")}</b>${icon("chevron-right")}
+      </button>`}
+      <p class="row top note muted">${icon("shield-check", "s")}${t("keepsHistory")}</p>
+    </div>
+  </div>`;
+}

@@ -1,0 +1,80 @@
+// The entry point of the customer widget: the launcher, and the panel with its two views.
+
+import { connection } from "../lib/connection.js";
+import { language, matchLanguage } from "../lib/i18n.js";
+import { computed, effect, html, render, untracked, useLayoutEffect, useRef, useState } from "../lib/preact.js";
+import { Chat } from "./chat.js";
+import { accentTokens } from "./color.js";
+import { Home } from "./home.js";
+import { connectToHost, isEmbedded, isOpen, options, showFrame, toggle, wasToggled } from "./host.js";
+import { t } from "./messages.js";
+import { companyName, icon, refreshWidget, widget } from "./parts.js";
+import { identify, session } from "./session.js";
+
+function Panel() {
+  const current = session.value;
+  const hasChat = !!current && (!!current.conversation.id.value || current.outbox.entries.value.length > 0 || !!current.outbox.refusal.value);
+  const [view, setView] = useState(/** @type {"home" | "chat" | undefined} */ (undefined));
+  return html`<div class="panel" role=${isEmbedded ? "dialog" : undefined} aria-label=${isEmbedded ? companyName() : undefined}>
+    ${current && (view ? view === "chat" : hasChat)
+      ? html`<${Chat} session=${current} onBack=${() => setView("home")} onRestart=${() => setView("chat")} />`
+      : html`<${Home} session=${current} onStart=${() => setView("chat")} />`}
+    <p class="credit">${t("poweredBy")}</p>
+  </div>`;
+}
+
+function Launcher() {
+  const count = isOpen.value ? 0 : (session.value?.conversation.unread.value ?? 0);
+  const unread = count > 0 ? t("unread", { count }) : "";
+  return html`<button type="button" class="launcher" aria-expanded=${isOpen.value} onClick=${() => toggle(!isOpen.peek())}
+      aria-label=${isOpen.value ? t("closeChat") : `${t("openChat")}${unread && `, ${unread}`}`}>
+      ${icon(isOpen.value ? "chevron-down" : "message-circle")}
+      ${count > 0 && html`<span class="count danger">${count > 9 ? "9+" : count}</span>`}
+    </button>
+    <p class="sr" aria-live="polite">${unread}</p>`;
+}
+
+function App() {
+  const root = useRef(/** @type {HTMLElement | null} */ (null));
+  const fillsWindow = isOpen.value && (!isEmbedded || options.value.fullScreen);
+  useLayoutEffect(() => {
+    // The host page can close the panel while the focus is elsewhere.
+    if (!wasToggled || (!isOpen.value && !document.hasFocus())) return;
+    const target = root.current?.querySelector(isOpen.value ? "[data-first]" : ".launcher") ?? root.current?.querySelector("button");
+    if (target instanceof HTMLElement) target.focus();
+  }, [isOpen.value]);
+  return html`<main ref=${root} class="widget ${fillsWindow ? "full" : ""}" aria-label=${t("chat")}>
+    ${isOpen.value && html`<${Panel} key=${session.value} />`}${!fillsWindow && html`<${Launcher} />`}
+  </main>`;
+}
+
+function applyAppearance() {
+  const { language: tag, theme } = options.value;
+  document.documentElement.lang = language.value = matchLanguage(tag ? [tag] : navigator.languages);
+  // The frame is transparent only while its root has the same color scheme as the `iframe` element.
+  document.body.dataset.theme = theme ?? "";
+  const tokens = accentTokens(widget.value?.appearance?.color || "#4347d9");
+  for (const [name, value] of Object.entries(tokens)) document.documentElement.style.setProperty(name, value);
+}
+
+async function start() {
+  const info = connection.call("ConsoleService/GetConsoleInfo", {}, { anonymous: true, patienceMs: Infinity });
+  [connection.info.value] = await Promise.all([info, refreshWidget(), connectToHost()]);
+  connection.prefer(widget.peek()?.site ?? "");
+  effect(applyAppearance);
+  const identity = computed(() => options.value.identity ?? "");
+  identity.subscribe((jwt) => void identify(jwt));
+
+  // Most visitors never chat, and their pages make no further requests.
+  let isWatching = false;
+  effect(() => {
+    if (isWatching || !(isOpen.value || session.value?.conversation.id.value)) return;
+    isWatching = true;
+    untracked(() => void connection.start());
+  });
+  addEventListener("keydown", (event) => event.key === "Escape" && !event.isComposing && toggle(false));
+  showFrame(() => t("chat"));
+  render(html`<${App} />`, document.body);
+}
+
+await start();

@@ -1,0 +1,114 @@
+// The messages that this tab has not yet seen in the transcript. They survive a reload.
+//
+// Invariants: one message is in flight at a time, in the order of writing. Every attempt repeats the first one's
+// request, so a retry never creates a duplicate.
+
+import { ApiError } from "../lib/connect.js";
+import { connection, newId } from "../lib/connection.js";
+import { batch, effect, signal, untracked } from "../lib/preact.js";
+import { load, save } from "../lib/storage.js";
+import { isFromCustomer } from "./conversation.js";
+
+/**
+ * The first attempt sets either `conversationId` or, to open a conversation, `introduction`.
+ * @typedef {{requestId: string, text: string, sentMs: number, conversationId?: string, introduction?: object, isStored?: boolean}} Entry
+ */
+
+/** The reasons for which a message was certainly not stored, and a retry would not help. */
+const REFUSAL = /^(MESSAGE_|CONVERSATION_|QUEUE_|ACCOUNT_|FIELD_INVALID|WRONG_STATE)/;
+
+export class Outbox {
+  entries = signal(/** @type {Entry[]} */ ([]));
+  /** True if sending has stopped without an answer. */
+  hasFailed = signal(false);
+  /** Why the last messages went back to the composer. */
+  refusal = signal(/** @type {ApiError | undefined} */ (undefined));
+
+  #key;
+  #session;
+  #signal;
+  #isSending = false;
+
+  /** @param {string} key @param {import("./session.js").Session} session @param {AbortSignal} signal Ends the session. */
+  constructor(key, session, signal) {
+    this.#key = `${key}.outbox`;
+    this.#session = session;
+    this.#signal = signal;
+  }
+
+  start() {
+    const { conversation } = this.#session;
+    this.entries.value = load(this.#key, [], "sessionStorage");
+    const stops = [
+      effect(() => {
+        const unconfirmed = this.entries.value.filter((entry) => !entry.isStored);
+        save(this.#key, unconfirmed.length > 0 ? unconfirmed : undefined, "sessionStorage");
+      }),
+      effect(() => {
+        const shown = new Set(conversation.items.value.filter(isFromCustomer).map((item) => item.message?.requestId));
+        const id = conversation.id.value;
+        const isPending = (/** @type {Entry} */ entry) => !shown.has(entry.requestId) && (!entry.isStored || entry.conversationId === id);
+        this.entries.value = this.entries.peek().filter(isPending);
+      }),
+      effect(() => void (connection.reconnecting.value || untracked(() => this.flush()))),
+    ];
+    this.#signal.addEventListener("abort", () => stops.forEach((stop) => stop()));
+  }
+
+  /** @param {string} text */
+  add(text) {
+    this.refusal.value = undefined;
+    this.entries.value = [...this.entries.peek(), { requestId: newId(), text, sentMs: Date.now() }];
+    void this.flush();
+  }
+
+  /** Sends every unconfirmed message, unless that is already happening. */
+  async flush() {
+    if (this.#isSending) return;
+    this.#isSending = true;
+    this.hasFailed.value = false;
+    try {
+      for (let entry; (entry = this.entries.peek().find((it) => !it.isStored)); ) await this.#send(entry);
+    } catch (error) {
+      if (!(error instanceof ApiError)) throw error;
+      if (REFUSAL.test(error.reason)) this.#returnToComposer(error);
+      else this.hasFailed.value = true;
+    } finally {
+      this.#isSending = false;
+    }
+  }
+
+  /** @param {Entry} entry */
+  async #send({ requestId, text, sentMs, conversationId, introduction }) {
+    const { conversation } = this.#session;
+    await this.#session.authorize();
+    if (!conversationId && !introduction) {
+      conversationId = conversation.id.peek();
+      introduction = conversationId ? undefined : this.#session.introduction();
+      this.#update(requestId, { conversationId, introduction });
+    }
+    const [message, options] = [{ requestId, text, sentMs }, { signal: this.#signal }];
+    const stored = introduction
+      ? await connection.call("ConversationService/Open", { ...message, ...introduction }, options)
+      : await connection.call("ConversationService/Send", { ...message, conversationId }, options);
+    batch(() => {
+      this.#update(requestId, { conversationId: stored.conversationId, isStored: true });
+      if (introduction) conversation.select(stored.conversationId);
+    });
+  }
+
+  /** @param {string} requestId @param {Partial<Entry>} changes */
+  #update(requestId, changes) {
+    this.entries.value = this.entries.peek().map((entry) => (entry.requestId === requestId ? { ...entry, ...changes } : entry));
+  }
+
+  /** Returns the later messages too, because they must not overtake the refused one. @param {ApiError} refusal */
+  #returnToComposer(refusal) {
+    const [{ draft }, entries] = [this.#session, this.entries.peek()];
+    batch(() => {
+      draft.value = [...entries.filter((entry) => !entry.isStored).map((entry) => entry.text), draft.peek()].join("\n").trim();
+      this.entries.value = entries.filter((entry) => entry.isStored);
+      this.refusal.value = refusal;
+    });
+  }
+}

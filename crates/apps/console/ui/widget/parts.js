@@ -1,0 +1,74 @@
+// The account's appearance and availability, and the small pieces that several views share.
+
+import { Avatar } from "../components/text.js";
+import { connection } from "../lib/connection.js";
+import { dateTime, duration } from "../lib/format.js";
+import { language, stripBidiControls } from "../lib/i18n.js";
+import { h, html, signal } from "../lib/preact.js";
+import { ICONS } from "../vendor/widget-icons.js";
+import { account, isEmbedded, toggle } from "./host.js";
+import { t } from "./messages.js";
+
+export const widget = signal(/** @type {widget.GetWidgetResponse | undefined} */ (undefined));
+
+/** @param {AbortSignal} [signal] */
+export async function refreshWidget(signal) {
+  widget.value = await connection.call("WidgetService/GetWidget", { account }, { anonymous: true, patienceMs: Infinity, signal });
+}
+
+/** Returns one of the company's own texts, or an empty string. @param {keyof widget.WidgetTexts} name */
+export function companyText(name) {
+  const texts = widget.value?.appearance?.texts;
+  return stripBidiControls(texts?.[language.value]?.[name] || texts?.en?.[name] || "");
+}
+
+export const companyName = () => companyText("title") || t("support");
+
+/** Supervisors have no name, and the server calls an agent without one `Agent`. @param {api.CustomerAuthor} [author] */
+export function authorName(author) {
+  if (author?.kind === "KIND_SUPERVISOR") return t("supervisor");
+  if (author?.kind !== "KIND_AGENT") return companyName();
+  return author.displayName === "Agent" ? t("agent") : stripBidiControls(author.displayName);
+}
+
+/** Rounds a wait up to whole minutes. @param {api.WaitEstimate} estimate */
+export const waitText = (estimate) => duration(Math.max(1, Math.ceil(Number(estimate.p50Ms) / 60_000)) * 60_000, "long");
+
+/** Names the next opening time in the customer's time zone. @param {number} wallMs */
+export function opensText(wallMs) {
+  return wallMs > 0 ? t("opens", { time: dateTime(wallMs, { weekday: "long", timeZoneName: "short" }) }) : "";
+}
+
+/** Returns an icon from `tests/console/tools/widget-icons.txt`. @param {keyof typeof ICONS} name */
+export function icon(name, size = "") {
+  const shapes = /** @type {[string, object][]} */ (ICONS[name]).map(([tag, attributes]) => h(tag, attributes));
+  return html`<svg class="icon ${size}" viewBox="0 0 24 24" aria-hidden="true">${shapes}</svg>`;
+}
+
+/** An agent's initials, or else the company's logo. @param {{author?: api.CustomerAuthor, size?: "s" | "m"}} props */
+export function Face({ author, size = "s" }) {
+  if (author?.kind === "KIND_AGENT") return html`<${Avatar} name=${authorName(author)} size=${size} />`;
+  const logo = widget.value?.appearance?.logo;
+  return logo ? html`<img class="avatar logo ${size}" src=${logo} alt="" />` : html`<span class="avatar brand ${size}">${icon("headset", "s")}</span>`;
+}
+
+/** @param {{label: string, name: keyof typeof ICONS, onClick: () => void}} props */
+export function IconButton({ label, name, onClick }) {
+  return html`<button type="button" class="btn square ghost" aria-label=${label} title=${label} onClick=${onClick}>${icon(name)}</button>`;
+}
+
+export function MinimizeButton() {
+  return isEmbedded ? html`<${IconButton} label=${t("minimize")} name="x" onClick=${() => toggle(false)} />` : null;
+}
+
+/** @param {{text: string, children?: import("../lib/preact.js").Children}} props */
+export function Problem({ text, children }) {
+  return html`<div class="banner bad" role="alert">${icon("circle-alert")}<p class="grow wrap">${text}</p>${children}</div>`;
+}
+
+/** A ref for a view's first control. It takes the focus only if the focused element has just disappeared. @param {HTMLElement | null} element */
+export function catchFocus(element) {
+  if (!element) return;
+  element.dataset.first = "";
+  queueMicrotask(() => document.hasFocus() && document.activeElement === document.body && element.focus());
+}

@@ -1,0 +1,141 @@
+// The person who is chatting: their token, conversation, unsent messages and draft.
+//
+// Invariant: everything is stored under a key that names the person, and a session is aborted before the token
+// changes hands. One person therefore never sees or continues another's conversation.
+
+import { ApiError } from "../lib/connect.js";
+import { connection, newId } from "../lib/connection.js";
+import { language, stripBidiControls } from "../lib/i18n.js";
+import { effect, signal } from "../lib/preact.js";
+import { load, save, storedSignal } from "../lib/storage.js";
+import { Conversation } from "./conversation.js";
+import { account, options } from "./host.js";
+import { Outbox } from "./outbox.js";
+
+const timeZone = Intl.DateTimeFormat().resolvedOptions().timeZone;
+
+/** The current session. Undefined while an identity is being verified, or after it was refused. */
+export const session = signal(/** @type {Session | undefined} */ (undefined));
+/** True if the company's JWT is invalid or has expired. */
+export const isIdentityRefused = signal(false);
+
+/** @param {{identityJwt?: string, previousToken?: string}} proof @param {AbortSignal} signal */
+function createToken(proof, signal, patienceMs = 20_000) {
+  return connection.call("AuthService/CreateVisitorToken", { account, ...proof }, { anonymous: true, signal, patienceMs });
+}
+
+/** Returns a name that the server accepts: one line of at most 128 bytes. @param {string} name */
+function cleanName(name) {
+  const line = stripBidiControls(name).replace(/\p{Cc}/gu, " ").trim();
+  return line.slice(0, new TextEncoder().encodeInto(line, new Uint8Array(128)).read);
+}
+
+export class Session {
+  #stop = new AbortController();
+  #verified;
+  #visitor;
+
+  /** @param {api.Principal} [verified] The customer whom the company vouches for. Absent for an anonymous visitor. */
+  constructor(verified) {
+    const key = `widget.${account}.${verified ? `customer.${verified.name}` : "anonymous"}`;
+    this.#verified = verified;
+    this.#visitor = storedSignal(`${key}.token`, { token: "", renewMs: 0 });
+    /** What the visitor entered in the pre-chat form. */
+    this.entered = storedSignal(`${key}.profile`, /** @type {{name?: string, email?: string}} */ ({}));
+    this.draft = signal(load(`${key}.draft`, "", "sessionStorage"));
+    this.conversation = new Conversation(key, this.#stop.signal);
+    this.outbox = new Outbox(key, this, this.#stop.signal);
+    const stops = [
+      effect(() => save(`${key}.draft`, this.draft.value || undefined, "sessionStorage")),
+      effect(() => void (verified || (connection.token = this.#visitor.value.token))),
+    ];
+    this.#stop.signal.addEventListener("abort", () => stops.forEach((stop) => stop()));
+    connection.renewToken = () => this.#recoverToken();
+    if (connection.token) this.authorize().catch(() => {});
+    this.conversation.start(() => this.#describe());
+    this.outbox.start();
+  }
+
+  stop() {
+    this.#stop.abort();
+    connection.token = "";
+  }
+
+  get name() {
+    return cleanName(this.#verified?.displayName || options.value.name || this.entered.value.name || "");
+  }
+
+  get email() {
+    return options.value.email || this.entered.value.email || (this.#verified?.name.includes("@") ? this.#verified.name : "");
+  }
+
+  /** Returns the fields of `Open` that describe the customer. */
+  introduction() {
+    const tag = options.peek().language || navigator.language;
+    return { displayName: this.name, language: /^[a-z]{2,3}([-_][a-z\d]{2,8}){0,3}$/i.test(tag) ? tag : language.peek(), timeZone };
+  }
+
+  /** Gives an anonymous visitor a token if they have none, or if half of its lifetime has passed. */
+  async authorize() {
+    if (!this.#verified && this.#visitor.peek().renewMs < connection.now()) await this.#renew();
+  }
+
+  async #renew() {
+    const previousToken = this.#visitor.peek().token;
+    const { token, principal } = await createToken({ previousToken }, this.#stop.signal).catch((error) => {
+      if (!previousToken || !["UNAUTHENTICATED", "TOKEN_EXPIRED"].includes(error.reason)) throw error;
+      return createToken({}, this.#stop.signal);
+    });
+    // Another tab may have been faster, and both must be the same customer.
+    if (this.#visitor.peek().token !== previousToken) return;
+    this.#visitor.value = { token, renewMs: (connection.now() + Number(principal?.expiresWallMs)) / 2 };
+  }
+
+  async #recoverToken() {
+    if (!this.#verified) return this.#renew().then(() => true, () => false);
+    // Only the company can extend a verified customer's token, by supplying a new JWT.
+    isIdentityRefused.value = true;
+    return false;
+  }
+
+  #describe() {
+    const details = { email: this.email, timeZone, pageUrl: options.peek().pageUrl?.match(/^https?:.{0,1000}/)?.[0] };
+    const request = { requestId: newId(), conversationId: this.conversation.id.peek(), details };
+    return connection.call("WidgetService/SetVisitorDetails", request, { signal: this.#stop.signal, patienceMs: Infinity });
+  }
+}
+
+/** Returns the customer that a JWT claims to name, without verifying it. @param {string} jwt */
+function subjectOf(jwt) {
+  try {
+    return jwt && `sub:${JSON.parse(atob((jwt.split(".")[1] ?? "").replaceAll("-", "+").replaceAll("_", "/"))).sub}`;
+  } catch {
+    return jwt;
+  }
+}
+
+let attempt = new AbortController();
+let subject = "";
+
+/** Switches to the customer that a JWT names, or to the anonymous visitor if it is empty. @param {string} identityJwt */
+export async function identify(identityJwt) {
+  attempt.abort();
+  const { signal } = (attempt = new AbortController());
+  if (subject !== subjectOf(identityJwt)) {
+    session.peek()?.stop();
+    session.value = undefined;
+    subject = subjectOf(identityJwt);
+  }
+  isIdentityRefused.value = false;
+  try {
+    const verified = identityJwt ? await createToken({ identityJwt }, signal, Infinity) : undefined;
+    if (signal.aborted) return;
+    if (verified) connection.token = verified.token;
+    isIdentityRefused.value = false;
+    session.peek()?.outbox.flush();
+    session.value = session.peek() ?? new Session(verified?.principal);
+  } catch (error) {
+    if (!(error instanceof ApiError)) throw error;
+    if (!signal.aborted) isIdentityRefused.value = true;
+  }
+}

@@ -1,0 +1,71 @@
+// The messages and events of the conversation, followed by the messages that are still on their way.
+
+import { MessageText } from "../components/text.js";
+import { dateTime, time } from "../lib/format.js";
+import { html } from "../lib/preact.js";
+import { isFromCustomer } from "./conversation.js";
+import { t } from "./messages.js";
+import { Face, authorName, companyText, icon } from "./parts.js";
+
+/** @typedef {keyof typeof RECEIPT_ICONS} Receipt */
+
+const RECEIPT_ICONS = /** @type {const} */ ({ sending: "clock", notSent: "circle-alert", delivered: "check", read: "check-check" });
+/** @type {Partial<Record<api.ConversationChange_Kind, Parameters<typeof t>[0]>>} */
+const EVENTS = {
+  KIND_JOINED: "joinedAt",
+  KIND_REQUEUED: "transferred",
+  KIND_TRANSFERRED: "transferred",
+  KIND_HELD: "held",
+  KIND_RESUMED: "resumed",
+  KIND_CLOSED: "endedAt",
+  KIND_ABANDONED: "endedAt",
+};
+
+/** @param {{text: string, lang: string, receipt?: Receipt}} props */
+function Outgoing({ text, lang, receipt }) {
+  return html`<div class="msg out">
+    <p class="bubble"><span class="sr">${t("you")} </span><${MessageText} text=${text} lang=${lang} /></p>
+    ${receipt && html`<p class="receipt row tight xs ${receipt}">${icon(RECEIPT_ICONS[receipt], "xs")}${t(receipt)}</p>`}
+  </div>`;
+}
+
+/** @param {{text: string, lang: string, author?: api.CustomerAuthor, continues?: boolean}} props */
+function Incoming({ text, lang, author, continues }) {
+  return html`<div class="msg ${continues ? "continues" : ""}">
+    <p class=${continues ? "sr" : "author xs muted clip"} dir="auto">${authorName(author)}</p>
+    <${Face} author=${author} />
+    <p class="bubble"><${MessageText} text=${text} lang=${lang} /></p>
+  </div>`;
+}
+
+/** @param {{item: api.CustomerTranscriptItem}} props */
+function Change({ item: { change, wallMs } }) {
+  const key = change && EVENTS[change.kind];
+  return key ? html`<p class="event wrap">${t(key, { name: authorName(change.by), time: time(wallMs) })}</p>` : null;
+}
+
+/** @param {{session: import("./session.js").Session}} props */
+export function Transcript({ session: { conversation, outbox } }) {
+  const [items, pending] = [conversation.items.value, outbox.entries.value];
+  const lang = conversation.summary.value?.language ?? "";
+  const lastOwn = pending.some((entry) => entry.isStored) ? undefined : items.findLast(isFromCustomer);
+  // A message keeps its key when it moves from the outbox to the transcript, so screen readers announce it once.
+  const rows = items.map((item, at) => {
+    const { message, change, sequence } = item;
+    if (change?.kind === "KIND_NOTICE") return html`<${Incoming} key=${at} text=${change.text} lang=${lang} />`;
+    if (!message) return html`<${Change} key=${at} item=${item} />`;
+    if (isFromCustomer(item)) {
+      const receipt = item !== lastOwn ? undefined : Number(sequence) <= conversation.readByAgent.value ? "read" : "delivered";
+      return html`<${Outgoing} key=${message.requestId} text=${message.text} lang=${lang} receipt=${receipt} />`;
+    }
+    const continues = JSON.stringify(items[at - 1]?.message?.author) === JSON.stringify(message.author);
+    return html`<${Incoming} key=${at} text=${message.text} lang=${lang} author=${message.author} continues=${continues} />`;
+  });
+  for (const { requestId, text, isStored } of pending) {
+    const receipt = isStored ? "delivered" : outbox.hasFailed.value ? "notSent" : "sending";
+    rows.push(html`<${Outgoing} key=${requestId} text=${text} lang=${lang} receipt=${receipt} />`);
+  }
+  return html`<p class="event">${dateTime(items[0]?.wallMs ?? Date.now())}</p>
+    <${Incoming} text=${companyText("greeting") || t("greeting")} lang=${document.documentElement.lang} />
+    <div class="log" role="log" aria-label=${t("messages")}>${rows}</div>`;
+}

@@ -1,0 +1,75 @@
+// Drives the customer widget on a company's page. The locators work in every language.
+
+import { once } from "node:events";
+import { createServer } from "node:http";
+
+import { expect, newId } from "./fixtures.js";
+
+/** The company's pages by path. */
+const pages = new Map();
+let listening;
+
+/** Starts the company's web server once, and returns its port. */
+function hostPort() {
+  listening ??= (async () => {
+    const server = createServer((request, response) => {
+      const { body, policy } = pages.get(request.url.split("?")[0]) ?? {};
+      if (!body) return response.writeHead(204).end();
+      return response.writeHead(200, { "content-type": "text/html; charset=utf-8", "content-security-policy": policy }).end(body);
+    });
+    await once(server.listen(0, "127.0.0.1").unref(), "listening");
+    return server.address().port;
+  })();
+  return listening;
+}
+
+/**
+ * Publishes a page with the embed code under a strict Content-Security-Policy, allows its origin, and returns its URL.
+ * `url` selects the node that serves the widget, and `appearance` replaces the account's. Any other option, such as
+ * `name`, `email`, `language`, `theme` or `identity`, becomes a data attribute.
+ */
+export async function publishHostPage(cluster, account, { url = cluster.url, appearance, ...data } = {}) {
+  const origin = `http://localhost:${await hostPort()}`;
+  const { settings, revision } = await cluster.api("WidgetService/GetWidgetSettings", { account });
+  if (appearance || !settings?.allowedOrigins.includes(origin)) {
+    const allowed = { enabled: true, allowedOrigins: [origin], appearance: appearance ?? settings?.appearance };
+    await cluster.api("WidgetService/SetWidgetSettings", { requestId: newId(), account, revision, settings: allowed });
+  }
+  await expect.poll(async () => (await fetch(`${url}/widget?account=${account}`)).headers.get("content-security-policy") ?? "").toContain(origin);
+
+  const escape = (value) => value.replace(/[&"<]/g, (character) => `&#${character.charCodeAt(0)};`);
+  const attributes = Object.entries({ account, ...data }).map(([name, value]) => `data-${name}="${escape(value)}"`);
+  const path = `/${newId()}`;
+  pages.set(path, {
+    policy: `default-src 'none'; script-src ${url}; frame-src ${url}; require-trusted-types-for 'script'`,
+    body: `<!doctype html><html lang="en"><meta name="viewport" content="width=device-width, initial-scale=1">
+      <meta name="color-scheme" content="light dark"><title>Example shop</title><main><h1>Example shop</h1></main>
+      <script src="${url}/widget.js" ${attributes.join(" ")} async></script></html>`,
+  });
+  return origin + path;
+}
+
+/** Returns the widget's frame on a page. */
+export const widgetOf = (page) => page.frameLocator("iframe");
+
+/** Visits a page from `publishHostPage`, opens the widget, and returns its frame locator. */
+export async function openWidget(page, cluster, account, options) {
+  await page.goto(await publishHostPage(cluster, account, options));
+  const widget = widgetOf(page);
+  await widget.locator(".launcher, .panel").first().waitFor();
+  if (!(await widget.getByRole("dialog").isVisible())) await widget.getByRole("button", { expanded: false }).click();
+  await expect(widget.getByRole("dialog")).toBeVisible();
+  return widget;
+}
+
+/** Writes a message and presses Enter. On the home view, it first starts the conversation. */
+export async function send(widget, text) {
+  const [composer, start] = [widget.locator("textarea"), widget.locator(".home form button")];
+  await composer.or(start).waitFor();
+  if (await start.isVisible()) await start.click();
+  await composer.fill(text);
+  await composer.press("Enter");
+}
+
+/** Returns the list of messages and events. Each message's text is a `.message-text`. */
+export const transcript = (widget) => widget.getByRole("log");
