@@ -1,0 +1,40 @@
+// Signing in and out, roles, and the languages of the shell.
+
+import { PASSWORD, expect, expectAccessible, test } from "./support/fixtures.js";
+
+test("an agent signs in, sees only their own screens, and signs out", async ({ page, cluster, team }) => {
+  await page.goto(`${cluster.url}/cluster`);
+  await page.getByLabel("User name").fill(team.agent);
+  await page.getByLabel("Password").fill("not the password");
+  await page.keyboard.press("Enter");
+  await expect(page.getByRole("alert")).toHaveText("The user name, password or code is wrong.");
+  await expectAccessible(page, "sign-in");
+
+  await page.getByLabel("Password").fill(PASSWORD);
+  await page.keyboard.press("Enter");
+  await expect(page.getByText("This screen needs the role Admin.")).toBeVisible();
+  await expect(page.getByRole("navigation", { name: "Main" }).getByRole("link")).toHaveText(["Desk", "Team", "Settings"]);
+
+  const { token } = await page.evaluate(() => JSON.parse(sessionStorage["antiphon.session"]));
+  await page.getByRole("button", { name: "Account of Ada Lovelace" }).click();
+  await expect(page.getByRole("menuitem", { name: "Preferences" })).toBeFocused();
+  await page.keyboard.press("ArrowDown");
+  await page.keyboard.press("Enter");
+  await expect(page.getByRole("heading", { name: "Sign in to Antiphon" })).toBeVisible();
+  const identity = () => page.request.post(`${cluster.url}/antiphon.auth.v1.AuthService/GetIdentity`, { data: {}, headers: { authorization: `Bearer ${token}` } });
+  await expect.poll(async () => (await identity()).status()).toBe(401);
+});
+
+test("the browser's language selects the console's language", async ({ newPerson, cluster }) => {
+  for (const [locale, lang, heading] of [["de-AT", "de", "Bei Antiphon anmelden"], ["zh-CN", "zh-Hans", "登录 Antiphon"], ["zh-TW", "zh-Hant", "登入 Antiphon"]]) {
+    const page = await newPerson({ locale });
+    await page.goto(`${cluster.url}/sign-in`);
+    await expect(page.getByRole("heading")).toHaveText(heading);
+    await expect(page.locator("html")).toHaveAttribute("lang", lang);
+  }
+});
+
+test("a link cannot send a user to another site after signing in", async ({ page, cluster }) => {
+  await page.goto(`${cluster.url}/sign-in?demo=admin&next=//example.com/desk`);
+  await expect(page).toHaveURL(`${cluster.url}/cluster`);
+});
