@@ -1,5 +1,61 @@
-import { html } from "../lib/preact.js";
+// The cluster screen: health, sites, Raft groups, maintenance and drills.
+
+import { ErrorBanner, whenLoaded } from "../components/states.js";
+import { plain } from "../components/text.js";
+import { connection } from "../lib/connection.js";
+import { number, time } from "../lib/format.js";
+import { html, useEffect } from "../lib/preact.js";
+import { ActionDialog, closeDialog } from "./dialogs.js";
+import { DrillCard } from "./drill.js";
+import { Groups } from "./groups.js";
+import { sitesOf } from "./health.js";
+import { t } from "./messages.js";
+import { Sites } from "./sites.js";
+import { pollStatus, useStatus } from "./status.js";
+import { Headline, Survivability, Warnings } from "./summary.js";
+
+/** @typedef {import("./health.js").Status} Status */
+
+/** Keeps following a drill while the user is on another screen. */
+export function start() {
+  void pollStatus();
+}
+
+/** @param {{status: Status, isStale: boolean}} props */
+function Overview({ status, isStale }) {
+  return html`<span class="badge ${isStale ? "warn" : "ok"}"><span class="dot" />${t(isStale ? "stale" : "live")}</span>
+    <p class="clip muted sm">${t("siteCount", { count: sitesOf(status).length })} · ${t("nodeCount", { count: status.nodes.length })}</p>
+    <time class="end muted sm">${time(status.wallMs, { second: "2-digit", timeZoneName: "short" })}</time>`;
+}
+
+/** @param {{status: Status}} props */
+function Facts({ status }) {
+  const facts = [
+    [t("name"), status.cluster],
+    [t("profile"), status.profile],
+    [t("routingVersion"), number(status.routingConfigVersion)],
+    [t("answeredBy"), status.answeredBy],
+  ];
+  return html`<section class="card" aria-labelledby="cluster-facts">
+    <header><h2 id="cluster-facts">${t("details")}</h2></header>
+    <dl class="body facts sm">${facts.map(([label, value = ""]) => html`<dt>${label}</dt><dd class="clip">${plain(value)}</dd>`)}</dl>
+    <footer class="soft">${t("roundTripNote", { node: status.answeredBy })}</footer>
+  </section>`;
+}
 
 export function Screen() {
-  return html`<main class="page" />`;
+  const query = useStatus();
+  const isStale = !!query.error || connection.reconnecting.value;
+  useEffect(() => closeDialog, []);
+  return html`<main class="page cluster">
+    <header class="bar"><h1>${t("cluster")}</h1>${query.data && html`<${Overview} status=${query.data} isStale=${isStale} />`}</header>
+    ${whenLoaded(query, (status) => html`<div class="content">
+        <div class="column">
+          <${ErrorBanner} error=${query.error} />
+          <${Headline} status=${status} /><${Sites} status=${status} /><${Groups} status=${status} /><${DrillCard} status=${status} />
+        </div>
+        <div class="column aside"><${Survivability} status=${status} /><${Warnings} status=${status} /><${Facts} status=${status} /></div>
+      </div>
+      <${ActionDialog} status=${status} />`)}
+  </main>`;
 }

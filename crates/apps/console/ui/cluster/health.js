@@ -1,0 +1,122 @@
+// Interprets a cluster status: the condition of each site and group, what matters most, and which failures are
+// survivable. These are pure functions, and they count votes as the server does.
+
+/** @typedef {api.GetStatusResponse} Status */
+/** @typedef {"healthy" | "degraded" | "down" | "isolated" | "recovering" | "drained" | "failedOver"} Condition */
+/** @typedef {{id: string, condition: Condition, nodes: api.NodeView[], leads: number, view?: api.SiteView}} Site */
+
+export const CONTROL = "control";
+/** The lag, in log entries, up to which a replica counts as caught up. A busy group's followers always trail a little. */
+const LAG_MAX = 1_000;
+
+/** @param {api.MemberView} member */
+export function isCaughtUp(member) {
+  return member.reachable && !member.unavailable && !member.halted && member.lag !== undefined && Number(member.lag) <= LAG_MAX;
+}
+
+/** @param {Status} status @param {string} name */
+export function findNode(status, name) {
+  return status.nodes.find(({ node }) => node === name);
+}
+
+/** Returns true if the group has a reachable leader. Followers still name a lost leader until they elect another. @param {Status} status @param {api.GroupView} group */
+export function isLed(status, group) {
+  return findNode(status, group.leader)?.reachable ?? false;
+}
+
+/** Returns the names of the groups that these nodes lead. @param {Status} status @param {api.NodeView[]} nodes */
+export function groupsLedBy(status, nodes) {
+  return status.groups.filter(({ leader }) => nodes.some(({ node }) => node === leader)).map(({ group }) => group);
+}
+
+/** @param {api.NodeView[]} nodes @param {api.SiteView | undefined} view @returns {Condition} */
+function conditionOf(nodes, view) {
+  const reachable = nodes.filter((node) => node.reachable).length;
+  if (view?.state === "SITE_STATE_ISOLATED") return "isolated";
+  if (reachable === 0) return "down";
+  if (view?.drained) return "drained";
+  // A site stays recorded as down until it has been stable for a while.
+  if (view?.state === "SITE_STATE_DOWN") return "recovering";
+  if (reachable < nodes.length || view?.state === "SITE_STATE_DEGRADED") return "degraded";
+  return view?.failedOver ? "failedOver" : "healthy";
+}
+
+/** Returns the sites in a fixed order, so that a card never moves. @param {Status} status @returns {Site[]} */
+export function sitesOf(status) {
+  return [...new Set(status.nodes.map(({ site }) => site))].map((id) => {
+    const nodes = status.nodes.filter(({ site }) => site === id);
+    const view = status.stats?.sites.find(({ site }) => site === id);
+    return { id, nodes, view, condition: conditionOf(nodes, view), leads: groupsLedBy(status, nodes.filter((node) => node.reachable)).length };
+  });
+}
+
+/** Returns the names of the groups that would have no quorum if these nodes also failed. @param {Status} status @param {api.NodeView[]} failed */
+export function groupsWithoutQuorum(status, failed) {
+  /** @param {api.MemberView} member */
+  function canVote(member) {
+    const node = findNode(status, member.node);
+    const isRefused = node?.identityConflict === "IDENTITY_CONFLICT_ROLLED_BACK" || node?.identityConflict === "IDENTITY_CONFLICT_DIVERGED";
+    return !member.unavailable && (node ? node.reachable && !isRefused && !failed.includes(node) : member.reachable);
+  }
+  /** @param {api.GroupView} group */
+  function hasQuorum({ members, jointVoters }) {
+    const joint = jointVoters.map(({ nodes }) => members.filter(({ node }) => nodes.includes(node)));
+    const sets = joint.length > 0 ? joint : [members.filter(({ voter }) => voter)];
+    return sets.every((voters) => voters.filter(canVote).length > voters.length / 2);
+  }
+  return status.groups.filter((group) => !hasQuorum(group)).map(({ group }) => group);
+}
+
+/**
+ * Returns each failure that could happen next, with the groups that it could stop.
+ * @param {Status} status
+ * @returns {{kind: "node" | "site" | "twoSites", site?: string, stops: string[]}[]}
+ */
+export function nextFailures(status) {
+  const sites = sitesOf(status).filter(({ condition }) => condition !== "down");
+  const pairs = sites.flatMap((first, at) => sites.slice(at + 1).map((second) => [...first.nodes, ...second.nodes]));
+  const stoppedByAny = (/** @type {api.NodeView[][]} */ cases) => [...new Set(cases.flatMap((nodes) => groupsWithoutQuorum(status, nodes)))];
+  return [
+    { kind: "node", stops: stoppedByAny(status.nodes.map((node) => [node])) },
+    ...sites.map(({ id, nodes }) => ({ kind: /** @type {const} */ ("site"), site: id, stops: groupsWithoutQuorum(status, nodes) })),
+    ...(pairs.length > 0 ? [{ kind: /** @type {const} */ ("twoSites"), stops: stoppedByAny(pairs) }] : []),
+  ];
+}
+
+/**
+ * The one thing that an operator should know first, and the sites, nodes or groups that it concerns.
+ * @typedef {object} Situation
+ * @property {"forming" | "isolated" | "noQuorum" | "controlPaused" | "electing" | "halted" | "siteDown" | "nodeDown" | "recovering"
+ *   | "failedOver" | "siteDrained" | "nodeDrained" | "warnings" | "fine"} kind
+ * @property {string[]} [sites]
+ * @property {string[]} [nodes]
+ * @property {string[]} [groups]
+ */
+
+/** @param {Status} status @returns {Situation} */
+export function situationOf(status) {
+  const allSites = sitesOf(status);
+  const sites = (/** @type {Condition} */ wanted) => allSites.filter(({ condition }) => condition === wanted).map(({ id }) => id);
+  const nodes = (/** @type {(node: api.NodeView) => unknown} */ test) => status.nodes.filter(test).map(({ node }) => node);
+  const stopped = groupsWithoutQuorum(status, []);
+  const leaderless = status.groups.filter((group) => !isLed(status, group)).map(({ group }) => group);
+  const halted = status.groups.filter(({ members }) => members.some((member) => member.halted)).map(({ group }) => group);
+  const cells = (/** @type {string[]} */ groups) => groups.filter((group) => group !== CONTROL);
+  if (status.groups.length < 2) return { kind: "forming" };
+  /** Worst first. @type {Situation[]} */
+  const candidates = [
+    { kind: "isolated", sites: sites("isolated") },
+    { kind: "noQuorum", groups: cells(stopped) },
+    { kind: "electing", groups: cells(leaderless) },
+    { kind: "controlPaused", groups: [...stopped, ...leaderless] },
+    { kind: "halted", groups: status.health === "HEALTH_DOWN" ? halted : [] },
+    { kind: "siteDown", sites: sites("down") },
+    { kind: "nodeDown", nodes: nodes((node) => !node.reachable) },
+    { kind: "siteDrained", sites: sites("drained") },
+    { kind: "nodeDrained", nodes: nodes((node) => node.drained) },
+    { kind: "failedOver", sites: allSites.filter(({ view }) => view?.failedOver).map(({ id }) => id) },
+    { kind: "recovering", sites: sites("recovering") },
+  ];
+  const worst = candidates.find((it) => (it.sites ?? it.nodes ?? it.groups)?.length);
+  return worst ?? { kind: status.health === "HEALTH_OK" ? "fine" : "warnings" };
+}

@@ -1,0 +1,26 @@
+// The names of sites and groups for display.
+
+import { connection } from "../lib/connection.js";
+import { language, stripBidiControls } from "../lib/i18n.js";
+import { CONTROL } from "./health.js";
+import { t } from "./messages.js";
+
+/** @param {string} site */
+export function siteName(site) {
+  return stripBidiControls(connection.siteName(site));
+}
+
+/** Returns a group's name as a heading. @param {string} group */
+export function groupTitle(group) {
+  return group === CONTROL ? t("controlTitle") : t("cellTitle", { name: siteName(group) });
+}
+
+/** Returns a group's name for use in a sentence. @param {string} group */
+export function groupName(group) {
+  return group === CONTROL ? t("control") : t("cell", { name: siteName(group) });
+}
+
+/** Joins names as in a sentence. @param {string[]} names */
+export function list(names) {
+  return new Intl.ListFormat(language.value).format(names);
+}
