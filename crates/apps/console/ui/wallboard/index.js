@@ -1,5 +1,60 @@
-import { html } from "../lib/preact.js";
+// The wallboard: key figures with their trends, sites, queues, agents and alerts.
+
+import { icon } from "../components/icon.js";
+import { ErrorBanner, PartialBanner, whenLoaded } from "../components/states.js";
+import { connection } from "../lib/connection.js";
+import { html, useState } from "../lib/preact.js";
+import { Agents } from "./agents.js";
+import { Alerts } from "./alerts.js";
+import { currentPeriod, currentScope, useBoard, useStats, useTrend } from "./data.js";
+import { t } from "./messages.js";
+import { figuresOf } from "./metrics.js";
+import { Queues } from "./queues.js";
+import { OutageBanners, Sites } from "./sites.js";
+import { ThresholdsDialog } from "./thresholds.js";
+import { Tiles, TrendDialog } from "./tiles.js";
+import { Toolbar, scopeName, useWallZoom } from "./toolbar.js";
+
+/** Returns the figures and thresholds of a scope. A queue has its own service level target.
+ * @param {import("./data.js").Scope} scope @param {wallboard.GetWallboardResponse} board @param {api.RealtimeStats} [stats]
+ */
+function tileData({ site, queue }, board, stats) {
+  const target = stats?.queues.find((view) => view.queue === queue)?.recent?.serviceLevel?.targetBasisPoints;
+  return {
+    figures: site ? figuresOf(board.sites, site) : queue ? figuresOf(board.queues, queue) : board.total,
+    thresholds: { ...board.thresholds, serviceLevelBasisPoints: target ?? board.thresholds?.serviceLevelBasisPoints },
+    wallMs: Number(board.wallMs),
+  };
+}
+
+/** @param {{board: wallboard.GetWallboardResponse, stats?: api.RealtimeStats}} props */
+function Banners({ board, stats }) {
+  return html`<${OutageBanners} sites=${stats?.sites ?? []} board=${board} />
+    <${PartialBanner} cells=${board.missingCells} />
+    ${board.ratingsPartial && board.missingCells.length === 0 &&
+      html`<div class="banner warn" role="status">${icon("triangle-alert")}<p>${t("ratingsPartial")}</p></div>`}`;
+}
 
 export function Screen() {
-  return html`<main class="page" />`;
+  const scope = currentScope();
+  const [query, stats, trend, zoom] = [useBoard(), useStats(), useTrend(scope, currentPeriod()), useWallZoom()];
+  const [dialog, setDialog] = useState(/** @type {"trend" | "thresholds" | undefined} */ (undefined));
+  const board = query.data;
+  const isStale = connection.reconnecting.value || !!query.error;
+  const close = () => setDialog(undefined);
+  return html`<main class="page wallboard ${zoom ? "wall" : ""}" style=${{ zoom: String(zoom ?? 1) }}>
+    <${Toolbar} board=${board} isStale=${isStale} onTrendTable=${() => setDialog("trend")} />
+    <div class="content">
+      ${board && html`<${ErrorBanner} error=${query.error ?? trend.error} /><${Banners} board=${board} stats=${stats} />`}
+      <div class="panels ${isStale ? "stale" : ""}">
+        <div class="headline">${whenLoaded(query, (data) => html`<${Tiles} ...${tileData(scope, data, stats)} trend=${trend.data} />`)}</div>
+        <${Sites} sites=${stats?.sites} board=${board} />
+        <${Queues} views=${stats?.queues} board=${board} trend=${trend.data} />
+        <${Agents} />
+        <${Alerts} alerts=${board?.alerts} onThresholds=${() => setDialog("thresholds")} />
+      </div>
+    </div>
+    ${dialog === "trend" && html`<${TrendDialog} trend=${trend} scopeName=${scopeName(scope)} onClose=${close} />`}
+    ${dialog === "thresholds" && html`<${ThresholdsDialog} onClose=${close} />`}
+  </main>`;
 }

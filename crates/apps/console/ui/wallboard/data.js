@@ -1,0 +1,75 @@
+// Loads what the wallboard shows, and keeps it current.
+
+import { route } from "../app/router.js";
+import { me } from "../app/session.js";
+import { toastError } from "../components/toast.js";
+import { connection } from "../lib/connection.js";
+import { useQuery } from "../lib/hooks.js";
+import { useEffect, useState } from "../lib/preact.js";
+
+const LIVE_INTERVAL_MS = 2_000;
+const AGENTS_INTERVAL_MS = 3_000;
+const TREND_INTERVAL_MS = 15_000;
+
+/** The periods of the trends, in minutes. */
+export const PERIODS = [15, 60, 240];
+
+/** The site or queue that the tiles are about. If both are empty, it is the whole contact center. @typedef {{site: string, queue: string}} Scope */
+
+/** Returns the scope that the address selects. A supervisor with limits has no total, and starts with their first site or queue. */
+export function currentScope() {
+  const { sites, queues } = me();
+  const site = route.value.query.get("site") ?? "";
+  const queue = site ? "" : (route.value.query.get("queue") ?? "");
+  if (site || queue) return { site, queue };
+  return { site: sites[0] ?? "", queue: sites.length > 0 ? "" : (queues[0] ?? "") };
+}
+
+export function currentPeriod() {
+  return PERIODS.find((minutes) => String(minutes) === route.value.query.get("minutes")) ?? 60;
+}
+
+/** Returns true if the user is limited to some sites or queues. */
+export const isLimited = () => me().sites.length + me().queues.length > 0;
+
+/** The figures and alerts. */
+export function useBoard() {
+  return useQuery((signal) => connection.call("WallboardService/GetWallboard", {}, { signal }), [], LIVE_INTERVAL_MS);
+}
+
+/** @param {Scope} scope @param {number} minutes */
+export function useTrend(scope, minutes) {
+  const request = { ...scope, windowMs: minutes * 60_000 };
+  return useQuery((signal) => connection.call("WallboardService/GetTrend", request, { signal }), [request], TREND_INTERVAL_MS);
+}
+
+/** The state of the queues and sites, or undefined until the first update. */
+export function useStats() {
+  const [stats, setStats] = useState(/** @type {api.RealtimeStats | undefined} */ (undefined));
+  useEffect(() => {
+    const controller = new AbortController();
+    const request = () => ({ intervalMs: LIVE_INTERVAL_MS });
+    connection
+      .stream("SupervisorService/WatchRealtimeStats", request, (update) => update.stats && setStats(update.stats), controller.signal)
+      .catch(toastError);
+    return () => controller.abort();
+  }, []);
+  return stats;
+}
+
+/** Every agent that the user supervises. */
+export function useAgents() {
+  /** @param {AbortSignal} signal */
+  async function load(signal) {
+    const [agents, missingCells] = [/** @type {api.AgentSummary[]} */ ([]), new Set(/** @type {string[]} */ ([]))];
+    let pageToken = "";
+    do {
+      const page = await connection.call("SupervisorService/ListAgents", { pageSize: 1_000, pageToken }, { signal });
+      agents.push(...page.agents);
+      for (const cell of page.missingCells) missingCells.add(cell);
+      pageToken = page.nextPageToken;
+    } while (pageToken);
+    return { agents, missingCells: [...missingCells] };
+  }
+  return useQuery(load, [], AGENTS_INTERVAL_MS);
+}

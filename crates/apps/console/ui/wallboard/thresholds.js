@@ -1,0 +1,47 @@
+// The dialog in which a supervisor sets the alert thresholds.
+
+import { Dialog } from "../components/dialog.js";
+import { Field } from "../components/field.js";
+import { whenLoaded } from "../components/states.js";
+import { toast } from "../components/toast.js";
+import { connection, newId } from "../lib/connection.js";
+import { useQuery } from "../lib/hooks.js";
+import { html } from "../lib/preact.js";
+import { t } from "./messages.js";
+
+const WEEK_SECONDS = 7 * 24 * 3600;
+/** The form's fields. The API's value is `scale` times the one in the form, and `max` is in the form's unit. */
+const FIELDS = /** @type {const} */ ([
+  { name: "longestWaitMs", label: "limitLongestWait", scale: 1000, max: WEEK_SECONDS },
+  { name: "driftHorizonMs", label: "limitDrift", hint: "limitDriftHint", scale: 1000, max: 1800 },
+  { name: "waiting", label: "limitWaiting", scale: 1, max: 1_000_000 },
+  { name: "asaMs", label: "limitAsa", scale: 1000, max: WEEK_SECONDS },
+  { name: "serviceLevelBasisPoints", label: "limitServiceLevel", hint: "limitServiceLevelHint", scale: 100, max: 100 },
+  { name: "abandonmentBasisPoints", label: "limitAbandonment", scale: 100, max: 100 },
+  { name: "occupancyBasisPoints", label: "limitOccupancy", scale: 100, max: 100 },
+  { name: "csatHundredths", label: "limitCsat", scale: 100, max: 5 },
+  { name: "sampleSize", label: "limitSampleSize", hint: "limitSampleSizeHint", scale: 1, max: 1_000_000 },
+]);
+
+/** @param {wallboard.GetThresholdsResponse} response */
+function fields({ thresholds }) {
+  return html`<div class="wallboard-fields">
+    ${FIELDS.map((field) => html`<${Field} key=${field.name} label=${t(field.label)} hint=${"hint" in field ? t(field.hint) : undefined}
+      name=${field.name} type="number" required min="0" max=${field.max} step=${field.scale === 1 ? 1 : "any"}
+      defaultValue=${String(Number(thresholds?.[field.name]) / field.scale)} />`)}
+  </div>`;
+}
+
+/** @param {{onClose: () => void}} props */
+export function ThresholdsDialog({ onClose }) {
+  const current = useQuery((signal) => connection.call("WallboardService/GetThresholds", {}, { signal }), []);
+  /** @param {Record<string, string>} values */
+  async function submit(values) {
+    const thresholds = Object.fromEntries(FIELDS.map(({ name, scale }) => [name, Math.round(Number(values[name]) * scale)]));
+    await connection.call("WallboardService/SetThresholds", { requestId: newId(), thresholds, expectedVersion: current.data?.version });
+    toast(t("thresholdsSaved"));
+  }
+  return html`<${Dialog} wide title=${t("thresholdsTitle")} description=${t("thresholdsText")} disabled=${!current.data} onSubmit=${submit} onClose=${onClose}>
+    ${whenLoaded(current, fields)}
+  <//>`;
+}
