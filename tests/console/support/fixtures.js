@@ -22,13 +22,15 @@ export async function createTeam({ api, url }, { site = "fra", queueOptions = 'w
   const id = newId().slice(0, 6);
   const team = { queue: `queue-${id}`, account: `web-${id}`, team: `team-${id}`, agent: `ada-${id}`, colleague: `ben-${id}`, supervisor: `sue-${id}` };
   const people = [[team.agent, "Ada Lovelace", "ROLE_AGENT"], [team.colleague, "Ben Okafor", "ROLE_AGENT"], [team.supervisor, "Sue Tanaka", "ROLE_SUPERVISOR"]];
-  const agent = ([name, displayName]) => `[agent.${name}]\nname = "${displayName}"\nsite = "${site}"\nteam = "${team.team}"\nskills = { skill-${id} = 5 }\n`;
+  // A queue must overflow to every agent who speaks its language, so only a private language keeps teams apart.
+  const languages = `languages = { x-${id} = 1 }\n`;
+  const agent = ([name, displayName]) => `[agent.${name}]\nname = "${displayName}"\nsite = "${site}"\nteam = "${team.team}"\nskills = { skill-${id} = 5 }\n${languages}`;
   const { version, toml } = await api("ClusterService/GetRoutingConfig");
-  const edits = [{ path: ["skill", `skill-${id}`], valueJson: '"A test skill"' }, { path: ["intake"] }];
+  const edits = [{ path: ["skill", `skill-${id}`], valueJson: '"A test skill"' }, { path: ["language", `x-${id}`], valueJson: '"A test language"' }, { path: ["intake"] }];
   const withSkill = (await api("ConfigEditorService/EditRoutingConfig", { toml, edits })).toml;
   await api("ClusterService/ApplyRoutingConfig", { requestId: newId(), toml: withSkill, expectedVersion: version });
   await extendRoutingConfig(api, [
-    `[queue.${team.queue}]\nskills = { skill-${id} = 1 }\noverflow = [{ after = "10m", any_agent = true }]\n${queueOptions}\n`,
+    `[queue.${team.queue}]\nskills = { skill-${id} = 1 }\n${languages}${queueOptions}\n`,
     `[channel_account.${team.account}]\nchannel = "web"\nsite = "${site}"\nqueue = "${team.queue}"\n`,
     ...people.map(agent),
   ].join("\n"));
