@@ -3,8 +3,14 @@
 import { translator } from "../lib/i18n.js";
 
 export const t = translator({
+  agentBusy: { en: "agent busy", de: "Agent ausgelastet", "zh-Hans": "客服忙碌", "zh-Hant": "客服忙碌" },
+  agentDisconnected: { en: "agent disconnected", de: "Verbindung zum Agenten getrennt", "zh-Hans": "客服已断开连接", "zh-Hant": "客服已中斷連線" },
+  agentLoggedOut: { en: "agent signed out", de: "Agent abgemeldet", "zh-Hans": "客服已退出登录", "zh-Hant": "客服已登出" },
   automatic: { en: "Automatic message", de: "Automatische Nachricht", "zh-Hans": "自动消息", "zh-Hant": "自動訊息" },
+  byAgent: { en: "by the agent", de: "durch den Agenten", "zh-Hans": "客服操作", "zh-Hant": "客服操作" },
+  bySupervisor: { en: "by a supervisor", de: "durch die Teamleitung", "zh-Hans": "主管操作", "zh-Hant": "主管操作" },
   customer: { en: "Customer", de: "Kunde", "zh-Hans": "客户", "zh-Hant": "客戶" },
+  customerIdle: { en: "customer idle", de: "Kunde inaktiv", "zh-Hans": "客户长时间未回复", "zh-Hant": "客戶長時間未回覆" },
   hidden: { en: "hidden from the customer", de: "für Kunden unsichtbar", "zh-Hans": "客户不可见", "zh-Hant": "客戶看不到" },
   KIND_ABANDONED: { en: "The customer left the queue", de: "Der Kunde hat die Warteschlange verlassen", "zh-Hans": "客户已放弃排队", "zh-Hant": "客戶已放棄排隊" },
   KIND_CLOSED: { en: "Closed", de: "Beendet", "zh-Hans": "已结束", "zh-Hant": "已結束" },
@@ -14,6 +20,7 @@ export const t = translator({
   KIND_RESUMED: { en: "Resumed", de: "Fortgesetzt", "zh-Hans": "已恢复", "zh-Hant": "已恢復" },
   KIND_TRANSFERRED: { en: "Transferred", de: "Weitergeleitet", "zh-Hans": "已转接", "zh-Hant": "已轉接" },
   latest: { en: "Go to the latest message", de: "Zur neuesten Nachricht", "zh-Hans": "回到最新消息", "zh-Hant": "回到最新訊息" },
+  noFirstReply: { en: "no first reply", de: "keine erste Antwort", "zh-Hans": "未及时首次回复", "zh-Hant": "未及時首次回覆" },
   note: { en: "Internal note", de: "Interne Notiz", "zh-Hans": "内部备注", "zh-Hant": "內部備註" },
   read: { en: "Read", de: "Gelesen", "zh-Hans": "已读", "zh-Hant": "已讀" },
   sending: { en: "Sending", de: "Wird gesendet", "zh-Hans": "发送中", "zh-Hant": "傳送中" },

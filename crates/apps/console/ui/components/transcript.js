@@ -31,6 +31,17 @@ const EVENT_ICONS = /** @type {const} */ ({
   KIND_ABANDONED: "log-out",
 });
 
+/** The translations of the reasons that the cluster gives for a hold or a requeue. */
+const REASONS = new Map(/** @type {const} */ ([
+  ["agent busy", "agentBusy"],
+  ["agent disconnected", "agentDisconnected"],
+  ["agent logged out", "agentLoggedOut"],
+  ["by a supervisor", "bySupervisor"],
+  ["by the agent", "byAgent"],
+  ["customer idle", "customerIdle"],
+  ["no first response", "noFirstReply"],
+]).map(([text, key]) => [String(text), key]));
+
 /** Puts each note after the item that it followed. @param {api.TranscriptItem[]} items @param {api.InternalNote[]} notes */
 function interleave(items, notes) {
   const position = (/** @type {Entry} */ entry) => ("sequence" in entry ? Number(entry.sequence) : Number(entry.afterSequence) + 0.5);
@@ -94,7 +105,8 @@ function NoteRow({ name, text, lang, kind, wallMs }) {
 function EventRow({ change: { kind, by, text }, wallMs, lang }) {
   if (kind === "KIND_UNSPECIFIED") return null;
   if (kind === "KIND_NOTICE") return html`<${MessageRow} name="" kind="KIND_SYSTEM" text=${text} lang=${lang} wallMs=${wallMs} />`;
-  const details = [kind !== "KIND_JOINED" && by && by.kind !== "KIND_SYSTEM" ? nameOf(by) : "", text].filter(Boolean);
+  const reason = REASONS.get(text);
+  const details = [kind !== "KIND_JOINED" && by && by.kind !== "KIND_SYSTEM" ? nameOf(by) : "", reason ? t(reason) : text].filter(Boolean);
   return html`<p class="event">
     ${icon(EVENT_ICONS[kind], "s")}
     <span class="clip"><b>${t(kind, { name: nameOf(by) })}</b>${details.map((detail) => [" · ", plain(detail)])} </span>${timestamp(wallMs)}

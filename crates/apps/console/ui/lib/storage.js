@@ -35,3 +35,12 @@ export function storedSignal(key, fallback) {
   });
   return value;
 }
+
+/** Returns the keys in local storage that start with `prefix`. @param {string} prefix */
+export function storedKeys(prefix) {
+  try {
+    return Object.keys(localStorage).filter((key) => key.startsWith(`antiphon.${prefix}`)).map((key) => key.slice("antiphon.".length));
+  } catch {
+    return [];
+  }
+}

@@ -1,0 +1,153 @@
+// What the agent does with offers, conversations and their status.
+
+import { navigate } from "../app/router.js";
+import { me } from "../app/session.js";
+import { ApiError } from "../lib/connect.js";
+import { connection, newId } from "../lib/connection.js";
+import { batch, effect, signal, untracked } from "../lib/preact.js";
+import { askForNotifications, openId } from "./alerts.js";
+import { withinBytes } from "./completion.js";
+import { inbox, refreshInbox } from "./inbox.js";
+import { t } from "./messages.js";
+import { drained, enqueue, setRefusal, unsent } from "./outbox.js";
+import { forgetSaved, hasDraft, saved, setSaved } from "./saved.js";
+import { act, requireSession } from "./session.js";
+import { conversations, findWork, offers, until } from "./store.js";
+import { byRisk, hasEnded, stageOf } from "./work.js";
+
+/** @typedef {import("./work.js").Work} Work */
+/** @typedef {{toAgent?: string, toQueue?: string, toSite?: string, wait?: boolean, note?: string}} Transfer */
+
+const QUESTION_BYTES_MAX = 512;
+
+/** Asks a conversation's composer or wrap-up form to take the focus. Only the agent's own actions set it. */
+export const focusRequest = signal(/** @type {{id: string} | undefined} */ (undefined));
+
+/** @param {Work} work */
+const asOwner = ({ id, summary }) => ({ requestId: newId(), conversationId: id, ownerEpoch: summary.ownerEpoch });
+
+/** @param {api.AgentStatus} status */
+export function setStatus(status) {
+  if (status.ready) askForNotifications();
+  return act("AgentService/SetStatus", { requestId: newId(), status });
+}
+
+/** Sets or cancels the status that follows the current conversations. @param {api.AgentStatus} [status] */
+export function setNextStatus(status) {
+  return act("AgentService/SetNextStatus", { requestId: newId(), status });
+}
+
+/** Accepts an offer, and opens its conversation. @param {api.Offer} offer */
+export async function accept({ offerId, ownerEpoch }) {
+  const { conversationId: id } = await act("AgentService/AcceptOffer", { requestId: newId(), offerId, ownerEpoch });
+  await until(() => findWork(id) && findWork(id)?.removal === undefined);
+  navigate(`/desk/${id}`);
+  focusRequest.value = { id };
+  // This completes a warm transfer, after which the previous agent can no longer end the consultation.
+  const isConsulted = inbox.value.some((item) => item.conversationId === id && item.kind === "INBOX_KIND_CONSULTATION");
+  if (isConsulted) endConsultation(id, me().name).then(refreshInbox, () => {});
+}
+
+/** @param {api.Offer} offer */
+export function decline({ offerId }) {
+  return act("AgentService/DeclineOffer", { requestId: newId(), offerId });
+}
+
+/**
+ * Makes the user, a supervisor or an admin with an agent, the owner of a conversation, and opens it on the desk.
+ * @param {string} conversationId @param {string} reason @throws {ApiError}
+ */
+export async function takeOver(conversationId, reason) {
+  if (!me().agent) throw new ApiError({ message: t("noAgentText") });
+  await requireSession();
+  await connection.call("SupervisorService/TakeOver", { requestId: newId(), conversationId, reason });
+  const offer = await until(() => offers.value.find(({ conversation }) => conversation?.conversationId === conversationId));
+  if (!offer) throw new ApiError({ message: t("OFFER_ENDED") });
+  await accept(offer);
+}
+
+/** @param {Work} work */
+export async function toggleHold(work) {
+  await drained(work.id);
+  await act(stageOf(work) === "onHold" ? "AgentService/ResumeConversation" : "AgentService/HoldConversation", asOwner(work));
+  setRefusal(work.id);
+}
+
+/** Takes a removed conversation off the desk, with its drafts. @param {string} id */
+function forget(id) {
+  conversations.value = conversations.value.filter((work) => work.id !== id);
+  forgetSaved(id);
+  setRefusal(id);
+}
+
+/** Closes a removed conversation, and opens the most urgent one in its place. @param {string} id */
+export function dismiss(id) {
+  batch(() => {
+    forget(id);
+    const next = byRisk(conversations.value)[0];
+    if (openId() === id) navigate(next ? `/desk/${next.id}` : "/desk", { replace: true });
+  });
+}
+
+/** Waits until a conversation reaches one of `stages`, and then moves the agent on. @param {string} id @param {string[]} stages */
+async function moveOn(id, stages) {
+  const work = await until(() => conversations.value.find((it) => it.id === id && stages.includes(stageOf(it))));
+  if (work && stageOf(work) === "wrapUp") focusRequest.value = { id };
+  else if (work && !hasDraft(id)) dismiss(id);
+}
+
+/** @param {Work} work @param {boolean} wrapUp Asks for wrap-up in a queue that grants it on request. */
+export async function resolve(work, wrapUp = false) {
+  await drained(work.id);
+  await act("AgentService/CloseConversation", { ...asOwner(work), wrapUp });
+  await moveOn(work.id, ["wrapUp", "removed"]);
+}
+
+/** @param {Work} work @param {Transfer} target */
+export async function transfer(work, target) {
+  await drained(work.id);
+  await act("AgentService/TransferConversation", { ...asOwner(work), ...target });
+  setSaved(work.id, "warmTransfer", null);
+  void moveOn(work.id, ["wrapUp", "removed"]);
+}
+
+/** @param {Work} work @param {import("./saved.js").WarmTransfer} warm */
+export function completeWarmTransfer(work, { agent, queue }) {
+  return transfer(work, { toAgent: agent, wait: true }).catch((error) => {
+    // A colleague who does not serve the conversation's current queue can receive it only through their own.
+    if (queue && error.reason === "AGENT_NOT_ELIGIBLE") return transfer(work, { toQueue: queue });
+    throw error;
+  });
+}
+
+/** Invites a colleague, and keeps the question as a note. @param {Work} work @param {string} user @param {string} question */
+export async function consult(work, user, question) {
+  const text = withinBytes(question, QUESTION_BYTES_MAX);
+  await connection.call("DeskService/StartConsultation", { requestId: newId(), conversationId: work.id, user, text });
+  if (question) enqueue(work, "note", question);
+}
+
+/** @param {string} conversationId @param {string} user */
+export async function endConsultation(conversationId, user) {
+  await connection.call("DeskService/EndConsultation", { requestId: newId(), conversationId, user });
+  if (saved(conversationId, "warmTransfer")?.user === user) setSaved(conversationId, "warmTransfer", null);
+}
+
+/** Records the outcome, which also works after the time for wrap-up has run out, and frees the agent. @param {Work} work */
+export async function finishWrapUp(work) {
+  const { id } = work;
+  const outcome = { disposition: saved(id, "disposition"), summary: saved(id, "summary").trim() };
+  if (outcome.disposition && hasEnded(work)) {
+    await connection.call("DeskService/SetDisposition", { requestId: newId(), conversationId: id, ...outcome });
+  }
+  if (findWork(id)?.removal === undefined) await act("AgentService/FinishWrapUp", asOwner(work));
+  if (await until(() => findWork(id)?.removal !== undefined || !findWork(id))) dismiss(id);
+}
+
+/** A removed conversation stays on the desk only while it is open or has text that was not sent. */
+export function startTidying() {
+  effect(() => {
+    const isDone = (/** @type {Work} */ { id, removal }) => removal !== undefined && id !== openId() && !hasDraft(id) && !unsent(id).length;
+    for (const { id } of conversations.value.filter(isDone)) untracked(() => forget(id));
+  });
+}

@@ -1,0 +1,140 @@
+// Where the agent writes replies and internal notes.
+
+import { icon } from "../components/icon.js";
+import { isSendKey } from "../lib/hooks.js";
+import { html, useEffect, useId, useLayoutEffect, useRef, useState } from "../lib/preact.js";
+import { focusRequest } from "./actions.js";
+import { VARIABLE, triggerAt } from "./completion.js";
+import { t } from "./messages.js";
+import { enqueue, refusals, setRefusal } from "./outbox.js";
+import { saved, setSaved } from "./saved.js";
+import { indicate } from "./session.js";
+import { useShortcuts } from "./shortcuts.js";
+import { Suggestions, useSuggestions } from "./suggestions.js";
+import { stageOf } from "./work.js";
+
+/** @typedef {import("./outbox.js").Mode} Mode */
+
+/** How often the customer is told that the agent is still typing, and the pause after which that ends. */
+const TYPING_MS = 3_000;
+
+/** Returns a function that reports whether the agent is typing a reply. @param {string} id */
+function useTypingIndicator(id) {
+  const state = useRef({ sentMs: 0, timer: 0 }).current;
+  /** @param {boolean} isTyping */
+  function report(isTyping) {
+    clearTimeout(state.timer);
+    if (isTyping) state.timer = setTimeout(() => report(false), TYPING_MS);
+    if (isTyping ? Date.now() - state.sentMs < TYPING_MS : state.sentMs === 0) return;
+    state.sentMs = isTyping ? Date.now() : 0;
+    indicate(id, isTyping);
+  }
+  return report;
+}
+
+/** @param {{work: import("./work.js").Work}} props */
+export function Composer({ work }) {
+  const { id } = work;
+  const refusal = refusals.value[id];
+  const [mode, setMode] = useState(/** @type {Mode} */ (refusal?.mode ?? (saved(id, "note") && !saved(id, "reply") ? "note" : "reply")));
+  const [trigger, setTrigger] = useState(/** @type {import("./completion.js").Trigger | undefined} */ (undefined));
+  const [highlighted, setHighlighted] = useState(0);
+  const field = useRef(/** @type {HTMLTextAreaElement | null} */ (null));
+  const [listId, reportTyping, suggestions] = [useId(), useTypingIndicator(id), useSuggestions(trigger, work.summary)];
+  const [text, isNote] = [saved(id, mode), mode === "note"];
+  const active = Math.min(highlighted, (suggestions?.length ?? 0) - 1);
+
+  /** @param {Mode} next */
+  function switchTo(next) {
+    setMode(next);
+    setTrigger(undefined);
+    field.current?.focus();
+  }
+  useShortcuts({ r: () => switchTo("reply"), n: () => switchTo("note") });
+  // The mode never changes under the agent's hands, because a note could then be sent as a reply.
+  useEffect(() => void (refusal && document.activeElement !== field.current && !text && setMode(refusal.mode)), [refusal]);
+  useLayoutEffect(() => {
+    if (focusRequest.value?.id !== id) return;
+    focusRequest.value = undefined;
+    field.current?.focus();
+  }, [focusRequest.value]);
+
+  function onInput() {
+    const { value, selectionStart } = /** @type {HTMLTextAreaElement} */ (field.current);
+    const found = triggerAt(value, selectionStart);
+    setSaved(id, mode, value);
+    setTrigger(found?.sign === "@" && !isNote ? undefined : found);
+    setHighlighted(0);
+    reportTyping(!isNote && value !== "");
+  }
+  /** Replaces a range of the draft, or the selection. @param {string} inserted @param {{start: number, end: number}} [range] */
+  function insert(inserted, range) {
+    const element = /** @type {HTMLTextAreaElement} */ (field.current);
+    element.focus();
+    element.setRangeText(inserted, range?.start ?? element.selectionStart, range?.end ?? element.selectionEnd, "end");
+    onInput();
+  }
+  /** Selects the first variable that has no value, so that typing replaces it. */
+  function selectVariable() {
+    const [match] = field.current?.value.matchAll(VARIABLE) ?? [];
+    if (match) field.current?.setSelectionRange(match.index, match.index + match[0].length);
+    return match?.[0];
+  }
+  /** @param {import("./suggestions.js").Suggestion} suggestion */
+  function choose(suggestion) {
+    insert(suggestion.text, trigger);
+    setTrigger(undefined);
+    selectVariable();
+  }
+  function send() {
+    const draft = saved(id, mode).trim();
+    field.current?.focus();
+    if (!draft) return;
+    const variable = !isNote && selectVariable();
+    if (variable) return setRefusal(id, { mode, text: t("fillVariable", { variable }) });
+    setRefusal(id);
+    enqueue(work, mode, draft);
+    setSaved(id, mode, "");
+    setTrigger(undefined);
+    reportTyping(false);
+  }
+  /** @param {KeyboardEvent} event */
+  function onKeyDown(event) {
+    if (event.isComposing || event.keyCode === 229) return;
+    const [chosen, count] = [suggestions?.[active], suggestions?.length ?? 0];
+    const step = { ArrowDown: 1, ArrowUp: count - 1 }[event.key];
+    if (chosen && step !== undefined) setHighlighted((active + step) % count);
+    else if (chosen && (isSendKey(event) || (event.key === "Tab" && !event.shiftKey))) choose(chosen);
+    else if (event.key === "Escape" && trigger) setTrigger(undefined);
+    else if (event.key === "Escape") /** @type {HTMLElement | null} */ (document.querySelector(".desk [role=log]"))?.focus();
+    else if (isSendKey(event)) void (suggestions && send());
+    else return void (/^(Arrow|Home|End)/.test(event.key) && setTrigger(undefined));
+    event.preventDefault();
+  }
+  /** @param {string} sign @param {string} label */
+  const signButton = (sign, label) => html`<button type="button" class="btn small ghost"
+    onClick=${() => insert(/\S$/.test(text.slice(0, field.current?.selectionStart)) ? ` ${sign}` : sign)}>
+    <kbd aria-hidden="true">${sign}</kbd><span class="label">${label}</span>
+  </button>`;
+
+  const placeholder = isNote ? "notePlaceholder" : stageOf(work) === "onHold" ? "resumeFirst" : "replyPlaceholder";
+  return html`<div class="composer ${mode}">
+    ${trigger && html`<${Suggestions} id=${listId} label=${t(trigger.sign === "/" ? "cannedReplies" : "colleagues")}
+      suggestions=${suggestions} active=${active} onChoose=${choose} />`}
+    <div class="row">
+      <div class="segments">
+        <button type="button" aria-pressed=${!isNote} onClick=${() => switchTo("reply")}>${t("reply")}</button>
+        <button type="button" aria-pressed=${isNote} onClick=${() => switchTo("note")}>${icon("lock", "xs")}${t("note")}</button>
+      </div>
+      ${isNote && html`<span class="clip xs toned warn medium">${t("noteHint")}</span>`}
+    </div>
+    ${refusal && html`<div class="banner bad" role="alert">${icon("circle-alert")}<p class="grow wrap">${refusal.text}</p></div>`}
+    <textarea ref=${field} dir="auto" value=${text} aria-label=${t(mode)} placeholder=${t(placeholder)} aria-autocomplete="list"
+      aria-controls=${active >= 0 ? listId : undefined} aria-activedescendant=${active >= 0 ? `${listId}-${active}` : undefined}
+      onInput=${onInput} onKeyDown=${onKeyDown} onClick=${() => setTrigger(undefined)} onBlur=${() => setTrigger(undefined)} />
+    <div class="row tight">
+      ${signButton("/", t("cannedReplies"))}${isNote && signButton("@", t("mentionColleague"))}
+      <button type="button" class="btn primary end" onClick=${send}>${t(isNote ? "addNote" : "send")}${icon("send-horizontal")}</button>
+    </div>
+  </div>`;
+}

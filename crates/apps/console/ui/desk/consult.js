@@ -1,0 +1,55 @@
+// Consulting a colleague inside a conversation, and the last step of a warm transfer.
+
+import { me } from "../app/session.js";
+import { Dialog } from "../components/dialog.js";
+import { Field } from "../components/field.js";
+import { icon } from "../components/icon.js";
+import { toast, toastError } from "../components/toast.js";
+import { connection } from "../lib/connection.js";
+import { useAction, useQuery } from "../lib/hooks.js";
+import { html, useEffect, useState } from "../lib/preact.js";
+import { completeWarmTransfer, consult, endConsultation } from "./actions.js";
+import { TargetPicker } from "./directory.js";
+import { t } from "./messages.js";
+import { saved } from "./saved.js";
+import { excerpt } from "./work.js";
+
+/** @typedef {import("./work.js").Work} Work */
+
+const POLL_MS = 5_000;
+
+/** @param {{work: Work, onConsulted: () => void, onClose: () => void}} props */
+export function ConsultDialog({ work, onConsulted, onClose }) {
+  const [target, setTarget] = useState(/** @type {import("./directory.js").Target | undefined} */ (undefined));
+  const submit = (/** @type {Record<string, string>} */ { question = "" }) => consult(work, target?.id ?? "", question.trim()).then(onConsulted);
+  return html`<${Dialog} title=${t("consult")} description=${t("consultText")} submitLabel=${t("startConsultation")} disabled=${!target}
+    onSubmit=${submit} onClose=${onClose}>
+    <${TargetPicker} kind="user" selected=${target} onSelect=${setTarget} />
+    <${Field} as="textarea" name="question" rows="2" dir="auto" required label=${t("question")} />
+  <//>`;
+}
+
+/** @param {{work: Work, consultation: desk.InboxItem, onEnded: () => void}} props */
+function Consultation({ work, consultation: { user, userDisplayName }, onEnded }) {
+  const action = useAction();
+  const name = excerpt(userDisplayName || user);
+  const pending = saved(work.id, "warmTransfer");
+  const warm = pending?.user === user && pending;
+  const end = () => action.run(() => endConsultation(work.id, user).then(onEnded, toastError));
+  const complete = () => warm && action.run(() => completeWarmTransfer(work, warm).then(() => toast(t("transferred")), toastError));
+  return html`<div class="banner strip violet">
+    ${icon("users")}
+    <p class="grow wrap"><strong>${t("consulting", { name })}</strong> <span class="soft">${t(warm ? "warmText" : "consultingText")}</span></p>
+    <button type="button" class="btn small" aria-busy=${action.busy} onClick=${end}>${t("endConsultation")}</button>
+    ${warm && html`<button type="button" class="btn small primary" aria-busy=${action.busy} onClick=${complete}>${t("completeTransfer")}</button>`}
+  </div>`;
+}
+
+/** The open consultations. @param {{work: Work, started: number}} props `started` counts those that this view has started. */
+export function Consultations({ work, started }) {
+  const request = { conversationId: work.id };
+  const { data, reload } = useQuery((signal) => connection.call("DeskService/GetAnnotations", request, { signal }), [work.id], POLL_MS);
+  useEffect(() => void (started > 0 && reload()), [started]);
+  const open = data?.consultations.filter(({ user }) => user !== me().name) ?? [];
+  return open.map((it) => html`<${Consultation} key=${it.user} work=${work} consultation=${it} onEnded=${reload} />`);
+}

@@ -1,0 +1,78 @@
+// Choosing a colleague, a queue or a site.
+
+import { Field } from "../components/field.js";
+import { PartialBanner, whenLoaded } from "../components/states.js";
+import { plain } from "../components/text.js";
+import { connection, sleep } from "../lib/connection.js";
+import { useQuery } from "../lib/hooks.js";
+import { html, useState } from "../lib/preact.js";
+import { t } from "./messages.js";
+import { SEARCH_DELAY_MS } from "./suggestions.js";
+
+/** @typedef {{id: string, name: string, detail: string, state: string, isAvailable: boolean, colleague?: desk.Colleague}} Target */
+
+/** @param {string} id @param {desk.Colleague} colleague @returns {Target} */
+function colleagueTarget(id, colleague) {
+  const { displayName, team, site, available, online, agent } = colleague;
+  const detail = [colleague.role === "ROLE_SUPERVISOR" && t("supervisor"), team, site && connection.siteName(site)].filter(Boolean).join(" · ");
+  const state = agent ? t(available ? "available" : online ? "busy" : "offline") : "";
+  return { id, name: displayName || id, detail, state, isAvailable: available, colleague };
+}
+
+/** @param {string} name @param {string} query */
+const matches = (name, query) => name.toLowerCase().includes(query.toLowerCase());
+
+/** The targets of each kind. The directory has already matched the colleagues against the query. */
+const TARGETS = /** @satisfies {Record<string, (directory: desk.GetDirectoryResponse, query: string) => Target[]>} */ ({
+  user: ({ colleagues }) => colleagues.filter(({ user }) => user).map((it) => colleagueTarget(it.user, it)),
+  agent: ({ colleagues }) => colleagues.filter(({ agent }) => agent).map((it) => colleagueTarget(it.agent, it)),
+  queue: ({ queues }, query) => queues.filter(({ queue }) => matches(queue, query)).map(({ queue, waiting, agentsReady, open }) => ({
+    id: queue,
+    name: queue,
+    detail: t("waitingCount", { count: waiting }),
+    state: open ? t("readyCount", { count: agentsReady }) : t("queueClosed"),
+    isAvailable: open && agentsReady > 0,
+  })),
+  site: ({ sites }, query) => sites.filter(({ site, name }) => matches(`${site} ${name}`, query)).map(({ site, name, agentsAvailable }) => ({
+    id: site,
+    name: name || site,
+    detail: "",
+    state: t("availableCount", { count: agentsAvailable }),
+    isAvailable: agentsAvailable > 0,
+  })),
+});
+
+/**
+ * A search field and the matching targets as radio buttons. The list is not refreshed, so that its rows hold still.
+ * @param {{kind: keyof typeof TARGETS, queue?: string, selected?: Target, onSelect: (target: Target | undefined) => void}} props
+ *   `queue` limits the agents to those who can serve it.
+ */
+export function TargetPicker({ kind, queue = "", selected, onSelect }) {
+  const [query, setQuery] = useState("");
+  const search = kind === "user" || kind === "agent" ? query.trim() : "";
+  const directory = useQuery(async (signal) => {
+    if (search) await sleep(SEARCH_DELAY_MS, signal);
+    return connection.call("DeskService/GetDirectory", { query: search, queue }, { signal });
+  }, [search, queue]);
+  /** @param {Target} target */
+  const option = (target) => html`<label key=${target.id} class="target">
+    <input type="radio" name="target" checked=${target.id === selected?.id} onChange=${() => onSelect(target)} />
+    <span class="clip medium">${plain(target.name)}</span> <span class="clip grow muted sm">${plain(target.detail)}</span>
+    ${target.state && html` <span class="badge ${target.isAvailable ? "ok" : ""}">${target.state}</span>`}
+  </label>`;
+  /** @param {{currentTarget: HTMLInputElement}} event */
+  function onSearch(event) {
+    setQuery(event.currentTarget.value);
+    onSelect(undefined);
+  }
+  return html`<${Field} label=${t("search")} type="search" maxlength="40" autocomplete="off" autofocus value=${query} onInput=${onSearch} />
+    <div class="targets">
+      ${whenLoaded(directory, (data) => {
+        const targets = TARGETS[kind](data, query.trim());
+        return html`<${PartialBanner} cells=${data.missingCells} />
+          ${targets.length > 0
+            ? html`<div role="radiogroup" aria-label=${t(kind === "user" ? "colleagues" : kind)}>${targets.map(option)}</div>`
+            : html`<p class="none muted" role="status">${t("noMatches")}</p>`}`;
+      })}
+    </div>`;
+}

@@ -1,0 +1,147 @@
+// Replies and notes on their way to the cluster.
+//
+// Invariants: an entry is stored before it is sent and keeps its request ID, so neither a reload nor a failover loses
+// or doubles it. A conversation's entries are sent one at a time, in order. Refused text returns to the draft.
+
+import { me } from "../app/session.js";
+import { errorText } from "../components/states.js";
+import { toast } from "../components/toast.js";
+import { ApiError } from "../lib/connect.js";
+import { connection, newId } from "../lib/connection.js";
+import { batch, effect, signal } from "../lib/preact.js";
+import { load, save, storedKeys } from "../lib/storage.js";
+import { openId } from "./alerts.js";
+import { mentionedNames } from "./completion.js";
+import { t } from "./messages.js";
+import { saved, setSaved } from "./saved.js";
+import { act, session } from "./session.js";
+import { agent, findWork, until } from "./store.js";
+import { excerpt, stageOf } from "./work.js";
+
+/** @typedef {import("./work.js").Work} Work */
+/** @typedef {"reply" | "note"} Mode */
+/**
+ * @typedef {object} Entry
+ * @property {string} requestId
+ * @property {string} conversationId
+ * @property {Int64} ownerEpoch
+ * @property {Mode} mode
+ * @property {string} text
+ * @property {number} sentMs Increases with each entry.
+ * @property {number} after How many items, or notes, the conversation had when the entry was written.
+ * @property {boolean} [isConfirmed] The cluster has stored it, but the stream may not have shown it yet.
+ */
+
+const entries = signal(/** @type {Entry[]} */ ([]));
+/** The conversations whose entries are being sent. @type {Set<string>} */
+const sending = new Set();
+/** Why text returned to a conversation's composer, by conversation ID. */
+export const refusals = signal(/** @type {Record<string, {mode: Mode, text: string} | undefined>} */ ({}));
+
+const prefix = () => `desk.${me().name}/outbox/`;
+const unconfirmed = (/** @type {string} */ id) => entries.value.filter((entry) => entry.conversationId === id && !entry.isConfirmed);
+
+/** Notes have no request ID in the stream, so they are matched by author and text. @param {Entry} entry */
+function isInTranscript({ conversationId, mode, after, requestId, text }) {
+  const work = findWork(conversationId);
+  return mode === "reply"
+    ? work?.items.slice(after).some(({ message }) => message?.requestId === requestId)
+    : work?.notes.slice(after).some((note) => note.text === text && note.author?.name === me().agent);
+}
+
+/** Returns what the transcript should show as being sent. @param {string} id */
+export function unsent(id) {
+  const author = agent.value?.displayName || me().agent;
+  const waiting = entries.value.filter((entry) => entry.conversationId === id && !isInTranscript(entry));
+  return waiting.map(({ requestId, text, mode }) => ({ requestId, text, author, isNote: mode === "note" }));
+}
+
+/** Sets or clears the problem that a conversation's composer shows. @param {string} id @param {{mode: Mode, text: string}} [refusal] */
+export function setRefusal(id, refusal) {
+  if (refusal !== refusals.value[id]) refusals.value = { ...refusals.value, [id]: refusal };
+}
+
+/** @param {Work} work @param {Mode} mode @param {string} text */
+export function enqueue({ id, summary, items, notes }, mode, text) {
+  const sentMs = Math.max(Date.now(), (entries.value.at(-1)?.sentMs ?? 0) + 1);
+  const after = (mode === "reply" ? items : notes).length;
+  const entry = { requestId: newId(), conversationId: id, ownerEpoch: summary.ownerEpoch, mode, text, sentMs, after };
+  save(prefix() + entry.requestId, entry);
+  entries.value = [...entries.value, entry];
+  void flush(id);
+}
+
+/** Waits until a conversation's entries are stored, so that a transfer or a close cannot overtake them. @param {string} id */
+export async function drained(id) {
+  const before = refusals.peek()[id];
+  if (!(await until(() => unconfirmed(id).length === 0, 20_000))) throw new ApiError({ message: t("stillSending") });
+  const refusal = refusals.peek()[id];
+  if (refusal && refusal !== before) throw new ApiError({ message: refusal.text });
+}
+
+/** Notifies the colleagues that a note mentions. @param {Entry} entry */
+async function notifyMentioned({ requestId, conversationId, text }) {
+  const found = await Promise.all(mentionedNames(text).map(async (query) => {
+    const { colleagues } = await connection.call("DeskService/GetDirectory", { query });
+    return colleagues.filter(({ user }) => user.toLowerCase() === query).map(({ user }) => user);
+  }));
+  const request = { requestId: `${requestId}-m`, conversationId, users: found.flat(), text: excerpt(text, 512) };
+  if (request.users.length > 0) await connection.call("DeskService/MentionColleagues", request);
+}
+
+/** @param {Entry} entry */
+async function deliver(entry) {
+  const { requestId, conversationId, ownerEpoch, text, sentMs } = entry;
+  const request = { requestId, conversationId, ownerEpoch, text };
+  if (entry.mode === "reply") return void (await act("AgentService/Reply", { ...request, sentMs }, { patienceMs: Infinity }));
+  await act("AgentService/AddNote", request, { patienceMs: Infinity });
+  await notifyMentioned(entry).catch((error) => toast(t("mentionFailed", { reason: errorText(error) }), "bad"));
+}
+
+/** Returns a refused entry to the draft, with the later ones that may depend on it. @param {Entry} refused @param {ApiError} error */
+function giveBack({ conversationId: id, mode }, error) {
+  const returned = unconfirmed(id).filter((entry) => entry.mode === mode);
+  for (const entry of returned) save(prefix() + entry.requestId, undefined);
+  const texts = returned.filter((entry) => !isInTranscript(entry)).map((entry) => entry.text);
+  const work = findWork(id);
+  const isHeld = error.reason === "WRONG_STATE" && work && stageOf(work) === "onHold";
+  const text = t("notSent", { reason: isHeld ? t("resumeFirst") : errorText(error) });
+  batch(() => {
+    entries.value = entries.value.filter((entry) => !returned.includes(entry));
+    if (texts.length === 0) return;
+    setSaved(id, mode, [...texts, saved(id, mode)].filter(Boolean).join("\n"));
+    setRefusal(id, { mode, text });
+    if (!work || openId() !== id) toast(`${text} “${excerpt(texts.join(" "), 200)}”`, "bad");
+  });
+}
+
+/** @param {string} id */
+async function flush(id) {
+  if (sending.has(id)) return;
+  sending.add(id);
+  for (let entry; (entry = unconfirmed(id)[0]); ) {
+    const sent = entry;
+    await deliver(sent).then(() => {
+      save(prefix() + sent.requestId, undefined);
+      entries.value = entries.value.map((other) => (other === sent ? { ...sent, isConfirmed: true } : other));
+    }, (error) => giveBack(sent, error));
+  }
+  sending.delete(id);
+}
+
+/** Sends what an earlier page left behind, once there is a session. Another tab may send it too, which is harmless. */
+export function startOutbox() {
+  const stored = storedKeys(prefix()).flatMap((key) => load(key, /** @type {Entry | never[]} */ ([])));
+  entries.value = stored.sort((a, b) => a.sentMs - b.sentMs);
+  effect(() => {
+    if (session.value !== "0") queueMicrotask(() => entries.value.forEach((entry) => flush(entry.conversationId)));
+  });
+  effect(() => {
+    const isAwaited = (/** @type {Entry} */ entry) => {
+      const work = findWork(entry.conversationId);
+      return work && stageOf(work) !== "removed" && !isInTranscript(entry);
+    };
+    const kept = entries.value.filter((entry) => !entry.isConfirmed || isAwaited(entry));
+    if (kept.length < entries.value.length) entries.value = kept;
+  });
+}

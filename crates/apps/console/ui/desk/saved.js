@@ -1,0 +1,70 @@
+// What the desk remembers about each conversation, such as drafts. It survives a reload, and the user's tabs share it.
+//
+// Each field has its own storage key, so that a tab that marks messages as read cannot overwrite another tab's draft.
+
+import { me } from "../app/session.js";
+import { signal } from "../lib/preact.js";
+import { load, save, storedKeys } from "../lib/storage.js";
+
+/** The colleague who takes over after a consultation, and the queue that they were chosen from. */
+/** @typedef {{user: string, agent: string, queue?: string}} WarmTransfer */
+
+const DEFAULTS = {
+  reply: "",
+  note: "",
+  disposition: "",
+  summary: "",
+  /** The sequence number up to which the agent has read. */
+  agentRead: 0,
+  /** The sequence number up to which the customer has read. */
+  customerRead: 0,
+  warmTransfer: /** @type {WarmTransfer | null} */ (null),
+};
+/** How long a value outlives its last change, if its conversation left the desk while no tab was open. */
+const RETENTION_MS = 7 * 86_400_000;
+
+/** @typedef {keyof typeof DEFAULTS} Name */
+
+/** The values that this tab has used, by storage key. @type {Map<string, import("../lib/preact.js").Signal<unknown>>} */
+const cache = new Map();
+
+const prefix = () => `desk.${me().name}/saved/`;
+const read = (/** @type {string} */ key) => load(key, { value: /** @type {unknown} */ (undefined), savedMs: 0 });
+
+/** @param {string} key */
+function slot(key) {
+  const value = cache.get(key) ?? signal(read(key).value);
+  cache.set(key, value);
+  return value;
+}
+
+/** Returns a value. A component that calls this renders again when it changes. @template {Name} N @param {string} id @param {N} name */
+export function saved(id, name) {
+  return /** @type {(typeof DEFAULTS)[N]} */ (slot(`${prefix()}${id}/${name}`).value ?? DEFAULTS[name]);
+}
+
+/** @template {Name} N @param {string} id @param {N} name @param {(typeof DEFAULTS)[N]} value */
+export function setSaved(id, name, value) {
+  const key = `${prefix()}${id}/${name}`;
+  save(key, value ? { value, savedMs: Date.now() } : undefined);
+  slot(key).value = value;
+}
+
+/** Returns true if the agent has entered something that the cluster does not have. @param {string} id */
+export function hasDraft(id) {
+  return /** @type {const} */ (["reply", "note", "disposition", "summary"]).some((name) => saved(id, name).trim());
+}
+
+/** @param {string} id */
+export function forgetSaved(id) {
+  for (const name of /** @type {Name[]} */ (Object.keys(DEFAULTS))) setSaved(id, name, DEFAULTS[name]);
+}
+
+/** Deletes old values, and follows the changes of other tabs. */
+export function startSaved() {
+  for (const key of storedKeys(prefix())) if (Date.now() - read(key).savedMs > RETENTION_MS) save(key, undefined);
+  addEventListener("storage", (event) => {
+    const key = event.key?.replace("antiphon.", "") ?? "";
+    if (cache.has(key)) slot(key).value = read(key).value;
+  });
+}

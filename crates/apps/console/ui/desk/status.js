@@ -1,0 +1,70 @@
+// The agent's status: its menu, and notices about changes that the agent did not make.
+
+import { Dialog } from "../components/dialog.js";
+import { Field } from "../components/field.js";
+import { icon } from "../components/icon.js";
+import { Menu } from "../components/menu.js";
+import { errorText } from "../components/states.js";
+import { toastError } from "../components/toast.js";
+import { html, useState } from "../lib/preact.js";
+import { setNextStatus, setStatus } from "./actions.js";
+import { settings, statusLabel } from "./catalog.js";
+import { t } from "./messages.js";
+import { logIn, sessionError } from "./session.js";
+import { agent } from "./store.js";
+import { excerpt } from "./work.js";
+
+const READY = { ready: true, reason: "" };
+
+function notReadyStatuses() {
+  const reasons = settings.value?.notReadyReasons.map(({ code }) => code) ?? [];
+  return [...reasons, ""].map((reason) => ({ ready: false, reason }));
+}
+
+/** @param {{onClose: () => void}} props */
+function NextStatusDialog({ onClose }) {
+  const submit = (/** @type {Record<string, string>} */ { reason = "" }) => setNextStatus({ ready: false, reason });
+  return html`<${Dialog} title=${t("afterCurrent")} description=${t("afterCurrentText")} onSubmit=${submit} onClose=${onClose}>
+    <${Field} as="select" name="reason" label=${t("nextStatus")}>
+      ${notReadyStatuses().map((status) => html`<option value=${status.reason}>${statusLabel(status)}</option>`)}
+    <//>
+  <//>`;
+}
+
+export function StatusMenu() {
+  const [isChoosingNext, setChoosingNext] = useState(false);
+  if (!agent.value) return null;
+  const { status, notRespondingChannels, conversations } = agent.value;
+  const isNotResponding = status?.ready && notRespondingChannels.length > 0;
+  const label = isNotResponding ? t("notResponding") : statusLabel(status);
+  const choices = [READY, ...notReadyStatuses()].map((choice) => ({
+    label: html`<span class="dot ${choice.ready ? "ok" : "warn"}" />${excerpt(statusLabel(choice), 40)}`,
+    checked: !isNotResponding && (choice.ready ? !!status?.ready : !status?.ready && choice.reason === (status?.reason ?? "")),
+    onSelect: () => setStatus(choice).catch(toastError),
+  }));
+  const later = status?.ready && conversations > 0 && { label: `${t("afterCurrent")}…`, icon: "clock", onSelect: () => setChoosingNext(true) };
+  return html`<${Menu} class="btn status" label=${t("status", { status: label })} items=${[...choices, later]}>
+      <span class="dot ${isNotResponding ? "bad" : status?.ready ? "ok" : "warn"}" /><span class="clip">${label}</span>${icon("chevron-down")}
+    <//>
+    ${isChoosingNext && html`<${NextStatusDialog} onClose=${() => setChoosingNext(false)} />`}`;
+}
+
+/** @param {string} tone @param {string} text @param {string} [label] @param {() => void} [onClick] */
+function notice(tone, text, label, onClick) {
+  return html`<div class="banner ${tone}">
+    <p class="wrap">${text}</p>${label && html`<button type="button" class="btn small" onClick=${onClick}>${label}</button>`}
+  </div>`;
+}
+
+export function StatusNotices() {
+  const error = sessionError.value;
+  const { status, nextStatus, statusSetBy: name, statusSetReason: reason, notRespondingChannels } = agent.value ?? {};
+  const isNotResponding = status?.ready && !!notRespondingChannels?.length;
+  const setBy = name && [t("statusSetBy", { name, status: statusLabel(status) }), reason && t("reason", { reason: excerpt(reason, 200) })];
+  return html`<div class="notices" role="status">
+    ${error && notice("bad", error.reason === "STALE_SESSION" ? t("sessionEnded") : errorText(error), t("logInAgain"), () => logIn())}
+    ${isNotResponding && notice("bad", t("notRespondingText"), t("imBack"), () => setStatus(READY).catch(toastError))}
+    ${setBy && notice("warn", setBy.join(" "))}
+    ${nextStatus && notice("accent", t("nextStatusIs", { status: statusLabel(nextStatus) }), t("undo"), () => setNextStatus().catch(toastError))}
+  </div>`;
+}

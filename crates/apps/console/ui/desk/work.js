@@ -1,0 +1,74 @@
+// A conversation on the agent's desk, and what can be derived from it.
+
+import { t } from "./messages.js";
+
+/**
+ * @typedef {object} Work
+ * @property {string} id
+ * @property {api.ConversationSummary} summary
+ * @property {api.TranscriptItem[]} items
+ * @property {api.InternalNote[]} notes
+ * @property {boolean} [isTyping] Whether the customer is typing.
+ * @property {api.ConversationWarning_Warning} [warning] A timer that is about to expire.
+ * @property {string} [removal] The cluster's explanation, once the conversation is no longer the agent's.
+ */
+
+/** The groups of the conversation list, in order. */
+export const STAGES = /** @type {const} */ (["active", "wrapUp", "onHold", "removed"]);
+
+/** @typedef {(typeof STAGES)[number]} Stage */
+
+/** @param {Work} work @returns {Stage} */
+export function stageOf({ summary: { state }, removal }) {
+  if (removal !== undefined) return "removed";
+  return state === "CONVERSATION_STATE_ACTIVE" ? "active" : state === "CONVERSATION_STATE_ON_HOLD" ? "onHold" : "wrapUp";
+}
+
+/** @param {{customerDisplayName: string} | undefined} conversation */
+export function customerName(conversation) {
+  return conversation?.customerDisplayName || t("visitor");
+}
+
+/** @param {api.TranscriptItem} item */
+export function isFromCustomer(item) {
+  return item.message?.author?.kind === "KIND_CUSTOMER";
+}
+
+/** Returns the customer's messages after the last reply from a person. @param {Work} work */
+export function unanswered({ items }) {
+  const lastReply = items.findLastIndex(({ message }) => ["KIND_AGENT", "KIND_SUPERVISOR"].includes(message?.author?.kind ?? ""));
+  return items.slice(lastReply + 1).filter(isFromCustomer);
+}
+
+/** Returns when the customer started to wait for a reply, or undefined if they are not waiting. @param {Work} work */
+export function waitingSinceMs(work) {
+  const first = unanswered(work)[0];
+  if (first) return Number(first.wallMs);
+  return work.items.some(({ message }) => message?.author?.kind === "KIND_AGENT") ? undefined : Number(work.summary.openedWallMs);
+}
+
+/** Sorts by stage, then by the longest wait for a reply, and then by age. @param {Work[]} list */
+export function byRisk(list) {
+  const since = (/** @type {Work} */ work) => waitingSinceMs(work) ?? Number.MAX_SAFE_INTEGER;
+  return list.toSorted((a, b) =>
+    STAGES.indexOf(stageOf(a)) - STAGES.indexOf(stageOf(b)) ||
+    since(a) - since(b) ||
+    Number(a.summary.openedWallMs) - Number(b.summary.openedWallMs));
+}
+
+/** Returns false during the wrap-up after a transfer, when the outcome is for the next agent to record. @param {Work} work */
+export function hasEnded({ items, summary }) {
+  return Number(summary.endedWallMs) > 0 || items.some(({ change }) => change?.kind === "KIND_CLOSED");
+}
+
+/** Translates the explanation in `ConversationRemoved`. @param {string} removal */
+export function removalText(removal) {
+  const [, outcome = "", supervisor, reason] = /^(.*?)(?:: by supervisor ([^,]*)(?:, (.*))?)?$/s.exec(removal) ?? [];
+  const text = t(outcome === "closed" ? "removedClosed" : outcome === "requeued" ? "removedRequeued" : "removedOther");
+  return supervisor ? `${text} ${t(reason ? "changedByWithReason" : "changedBy", { name: supervisor, reason: reason ?? "" })}` : text;
+}
+
+/** Shortens outside text for a place that cannot clip it, such as a toast or an accessible name. @param {string} text */
+export function excerpt(text, length = 80) {
+  return text.length > length ? `${text.slice(0, length).replace(/[\ud800-\udbff]$/, "")}…` : text;
+}
