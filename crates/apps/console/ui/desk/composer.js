@@ -2,7 +2,7 @@
 
 import { icon } from "../components/icon.js";
 import { isSendKey } from "../lib/hooks.js";
-import { html, useEffect, useId, useLayoutEffect, useRef, useState } from "../lib/preact.js";
+import { html, useId, useLayoutEffect, useRef, useState } from "../lib/preact.js";
 import { focusRequest } from "./actions.js";
 import { VARIABLE, triggerAt } from "./completion.js";
 import { t } from "./messages.js";
@@ -51,8 +51,6 @@ export function Composer({ work }) {
     field.current?.focus();
   }
   useShortcuts({ r: () => switchTo("reply"), n: () => switchTo("note") });
-  // The mode never changes under the agent's hands, because a note could then be sent as a reply.
-  useEffect(() => void (refusal && document.activeElement !== field.current && !text && setMode(refusal.mode)), [refusal]);
   useLayoutEffect(() => {
     if (focusRequest.value?.id !== id) return;
     focusRequest.value = undefined;
