@@ -1,0 +1,68 @@
+// Kills the site that both a customer's and an agent's page use, with three real processes.
+
+import { acceptOffer, goReady, reply, transcript as deskTranscript } from "./support/desk.js";
+import { createTeam, expect, signIn, test } from "./support/fixtures.js";
+import { SAMPLE_ROUTING, startProcesses } from "./support/processes.js";
+import { openWidget, send, transcript as widgetTranscript } from "./support/widget.js";
+
+/** Lets the page's next call to `method` commit, and withholds the response until `killed` resolves. */
+async function loseResponse(page, method, killed) {
+  let committed;
+  const hasCommitted = new Promise((resolve) => (committed = resolve));
+  await page.route(`**/*.${method}`, async (route) => {
+    committed((await route.fetch()).ok());
+    await killed;
+    await route.abort("connectionreset");
+  }, { times: 1 });
+  return { hasCommitted };
+}
+
+test("a conversation continues after kill -9 of the site that both pages use", async ({ page: agent, newPerson }) => {
+  test.setTimeout(240_000);
+  const cluster = await startProcesses({ routing: SAMPLE_ROUTING });
+  try {
+    const team = await createTeam(cluster, { site: "fra" });
+    await signIn(agent, cluster.urls.fra, team.agent, "/desk");
+    await goReady(agent);
+    const customer = await newPerson();
+    const widget = await openWidget(customer, cluster, team.account, { url: cluster.urls.fra });
+    await send(widget, "customer 1");
+    await acceptOffer(agent);
+    await reply(agent, "agent 1");
+    await expect(widgetTranscript(widget)).toContainText("agent 1");
+
+    // Each side has one message that is stored but not acknowledged, and one that is waiting behind it.
+    let announceKill;
+    const killed = new Promise((resolve) => (announceKill = resolve));
+    const lost = [await loseResponse(customer, "ConversationService/Send", killed), await loseResponse(agent, "AgentService/Reply", killed)];
+    await send(widget, "customer 2");
+    await reply(agent, "agent 2");
+    expect(await Promise.all(lost.map(({ hasCommitted }) => hasCommitted))).toEqual([true, true]);
+    await cluster.kill("fra");
+    announceKill();
+    const banner = agent.getByRole("status", { name: "Connection" });
+    await Promise.all([expect(banner).toContainText("Reconnecting through"), expect(widget.getByText(/Reconnecting/)).toBeVisible()]);
+    await Promise.all([send(widget, "customer 3"), reply(agent, "agent 3")]);
+
+    await expect(widgetTranscript(widget)).toContainText("agent 3");
+    await expect(deskTranscript(agent)).toContainText("customer 3");
+    await expect(banner).not.toContainText("Reconnecting");
+    await expect(agent.getByRole("button", { name: "Status: Ready" })).toBeVisible();
+
+    const conversationId = new URL(agent.url()).pathname.split("/").pop();
+    const { items } = await cluster.api("SupervisorService/GetTranscript", { conversationId });
+    const stored = items.flatMap(({ message }) => message?.text ?? []);
+    for (const side of ["customer", "agent"]) {
+      expect(stored.filter((text) => text.startsWith(side))).toEqual([1, 2, 3].map((number) => `${side} ${number}`));
+    }
+    for (const transcript of [widgetTranscript(widget), deskTranscript(agent)]) {
+      await expect(transcript.locator(".message-text").filter({ hasText: /^(customer|agent) \d$/ })).toHaveText(stored);
+    }
+
+    // The other screens work too, although the node that served them is gone.
+    await agent.getByRole("link", { name: "Team" }).click();
+    await expect(agent.getByRole("link", { name: team.team })).toBeVisible();
+  } finally {
+    await cluster.stop();
+  }
+});
