@@ -47,8 +47,13 @@ async fn routing_diff_suggests_a_working_apply_command() -> anyhow::Result<()> {
         "{same:?}"
     );
 
-    ensure!(before.contains("heartbeat = \"5s\"\n"), "{before}");
-    let after = before.replacen("heartbeat = \"5s\"\n", "heartbeat = \"4s\"\n", 1);
+    ensure!(before == include_str!("../deploy/routing.toml"), "{before}");
+    std::fs::write(&file, format!("{before}# Reviewed.\n"))?;
+    let commented = run(&["routing", "diff", path, "--addr", &addr]).await?;
+    ensure!(commented.code == Some(0), "{commented:?}");
+    commented.ensure_stderr("only comments or layout differ")?;
+
+    let after = before.replacen("heartbeat = \"5s\"", "heartbeat = \"4s\"", 1);
     std::fs::write(&file, after)?;
     let other = run(&["routing", "diff", path, "--addr", &addr]).await?;
     ensure!(other.code == Some(3), "{other:?}");

@@ -47,8 +47,9 @@ use crate::transport::PeerClientFactory;
 use crate::types::{Command, LeaderId, Member, ProposalResponder, Types};
 use crate::{election_priority, skip};
 
-/// Maximum command size: 1 MiB of payload plus its envelope.
-pub(crate) const COMMAND_BYTES_MAX: usize = 1024 * 1024 + 64 * 1024;
+/// Maximum command size: 2 MiB of payload plus its envelope. The largest command is a routing
+/// configuration, with up to 1 MiB each for its text and its encoded form.
+pub(crate) const COMMAND_BYTES_MAX: usize = 2 * 1024 * 1024 + 64 * 1024;
 
 /// Resource limits for a group.
 #[derive(Debug, Clone)]

@@ -26,8 +26,8 @@ mod routing_config_test;
 
 /// The current format version of a stored routing configuration, which this release writes.
 pub const ROUTING_CONFIG_FORMAT: u32 = 1;
-/// Maximum size of an encoded routing configuration, in bytes. A log entry is limited to 1 MiB plus
-/// its envelope.
+/// Maximum size of an encoded routing configuration, in bytes. It shares a log entry of at most
+/// 2 MiB with its text.
 pub const ROUTING_CONFIG_BYTES_MAX: usize = 1 << 20;
 
 /// Encodes a routing configuration.

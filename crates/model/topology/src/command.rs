@@ -466,4 +466,6 @@ pub struct ApplyRoutingConfig {
     pub expected: RoutingConfigVersion,
     /// The new routing configuration. The proposer must have run `validate` on it.
     pub config: Arc<RoutingConfig>,
+    /// The TOML text that `config` was parsed from, at most 1 MiB. Empty if there is none.
+    pub source: Arc<str>,
 }

@@ -413,7 +413,7 @@ fn decide_apply_routing_config(
     if topology
         .routing_configs
         .last()
-        .is_some_and(|stored| stored.config == apply.config)
+        .is_some_and(|stored| has_same_content(stored, apply))
     {
         let outcome = ControlOutcome::RoutingConfigApplied {
             version: current,
@@ -431,6 +431,7 @@ fn decide_apply_routing_config(
         wall_ms: topology.wall_ms,
         by: apply.by.clone(),
         config: apply.config.clone(),
+        source: apply.source.clone(),
     };
     let applied = ControlEvent::RoutingConfigApplied(Arc::new(stored));
     Ok(request.record_outcome(
@@ -441,6 +442,11 @@ fn decide_apply_routing_config(
         },
         Some(applied),
     ))
+}
+
+/// Returns true if `apply` has the same configuration and the same text as `stored`.
+fn has_same_content(stored: &StoredRoutingConfig, apply: &ApplyRoutingConfig) -> bool {
+    stored.source == apply.source && stored.config == apply.config
 }
 
 /// Handles a retried request to apply a routing configuration. The configuration is compared with
@@ -457,7 +463,7 @@ fn retried_apply(
     let differs = topology
         .routing_configs
         .iter()
-        .any(|stored| stored.version == version && stored.config != apply.config);
+        .any(|stored| stored.version == version && !has_same_content(stored, apply));
     if differs {
         return Err(ControlRefusal::RequestIdReused {
             request_id: apply.request_id.clone(),

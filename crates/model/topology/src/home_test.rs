@@ -53,6 +53,7 @@ fn two_cells() -> ControlState {
         wall_ms: 0,
         by: StaffId::new("op").expect("well formed"),
         config: Arc::new(small_config()),
+        source: "".into(),
     };
     ControlState {
         cells: BTreeMap::from([(ONE, cell("main")), (TWO, cell("fra-c1"))]),
@@ -282,6 +283,7 @@ fn reverted_site_change_gives_agent_a_new_placement() {
             by: StaffId::new("op").expect("well formed"),
             expected: RoutingConfigVersion(version),
             config: Arc::new(config),
+            source: "".into(),
         })
     };
     let mut topology = topology;

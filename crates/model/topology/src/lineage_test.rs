@@ -98,6 +98,7 @@ fn control(config: &Arc<RoutingConfig>) -> ControlStateMachine {
         wall_ms: 0,
         by: StaffId::new("op").expect("well formed"),
         config: config.clone(),
+        source: "".into(),
     };
     let three = Placed {
         running: false,

@@ -56,8 +56,8 @@ pub enum ControlOutcome {
     RoutingConfigApplied {
         /// The active version.
         version: RoutingConfigVersion,
-        /// True if the configuration was identical to the active one, so that no new version was
-        /// created.
+        /// True if the configuration and its text were identical to the active version, so that no
+        /// new version was created.
         unchanged: bool,
     },
 }

@@ -33,8 +33,8 @@ use types::ids::{
 use types::routing_config::{RoutingConfig, VersionedRoutingConfig};
 
 /// The number of routing configuration versions that are retained: enough to compare with last
-/// week's version and roll back to it. Versions share no data, and each is at most 1 MiB of text,
-/// so together they take at most a few tens of MiB.
+/// week's version and roll back to it. Versions share no data, and each holds at most 1 MiB of
+/// text and its parsed form, so together they take at most a few tens of MiB.
 pub const CONFIG_VERSIONS_RETAINED: usize = 16;
 /// Maximum number of nodes in a cluster: enough for five sites with twelve nodes each.
 pub const NODES_MAX: usize = 64;
@@ -185,6 +185,9 @@ pub struct StoredRoutingConfig {
     pub by: StaffId,
     /// The routing configuration.
     pub config: Arc<RoutingConfig>,
+    /// The TOML text that was applied, with its comments and layout. Empty if there is none. It is
+    /// not sent to the cells.
+    pub source: Arc<str>,
 }
 
 /// The complete state of the control state machine, as stored in a snapshot.

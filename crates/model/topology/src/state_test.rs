@@ -216,6 +216,7 @@ pub(super) fn apply(id: &str, expected: u64, config: RoutingConfig) -> ControlCo
         by: operator(),
         expected: RoutingConfigVersion(expected),
         config: Arc::new(config),
+        source: "".into(),
     })
 }
 
@@ -600,6 +601,33 @@ fn reapplying_active_config_creates_no_version() {
     };
     assert_eq!(bench.submit(apply_greeting("p2", 1, "one")), Ok(unchanged));
     assert_eq!(bench.control.state().routing_configs.len(), 1);
+}
+
+#[test]
+fn different_text_with_same_settings_is_a_new_version() {
+    let apply_text = |id: &str, expected: u64, text: &str| {
+        ControlCommand::ApplyRoutingConfig(ApplyRoutingConfig {
+            request_id: request(id),
+            by: operator(),
+            expected: RoutingConfigVersion(expected),
+            config: Arc::new(small_config()),
+            source: text.into(),
+        })
+    };
+    let mut bench = ControlFixture::bootstrapped();
+    assert_eq!(bench.submit(apply_text("p1", 0, "# a")), applied_version(1));
+    assert_eq!(bench.submit(apply_text("p2", 1, "# b")), applied_version(2));
+    assert_eq!(bench.submit(apply_text("p2", 1, "# b")), applied_version(2));
+    let reused = ControlRefusal::RequestIdReused {
+        request_id: request("p2"),
+    };
+    assert_eq!(bench.submit(apply_text("p2", 1, "# c")), Err(reused));
+    bench
+        .submit(apply_text("p3", 2, "# b"))
+        .expect("is accepted");
+    let configs = &bench.control.state().routing_configs;
+    let texts: Vec<&str> = configs.iter().map(|stored| &*stored.source).collect();
+    assert_eq!(texts, ["# a", "# b"]);
 }
 
 #[test]

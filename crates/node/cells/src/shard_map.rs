@@ -332,6 +332,7 @@ mod tests {
                 wall_ms: 0,
                 by: StaffId::new("op").unwrap(),
                 config: Arc::new(config),
+                source: "".into(),
             })],
             ..ControlState::default()
         };

@@ -4,6 +4,7 @@
 
 use bytes::Bytes;
 use proto_api::v1::ValidationError;
+use topology::state::StoredRoutingConfig;
 use topology::{ControlEntry, ControlState};
 use types::routing_config::RoutingConfig;
 
@@ -25,6 +26,10 @@ pub(super) fn parse_with_placement(
     requests::config_diff::parse_with_placement(text, |config| state.residency_violations(config))
 }
 
-pub(super) fn render_routing_config(config: &RoutingConfig) -> String {
-    codec::routing_toml::render(config)
+/// Returns the text that was applied as a version. A version without a text is rendered.
+pub(super) fn routing_config_text(stored: &StoredRoutingConfig) -> String {
+    match stored.source.is_empty() {
+        true => codec::routing_toml::render(&stored.config),
+        false => stored.source.to_string(),
+    }
 }

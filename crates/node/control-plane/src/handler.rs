@@ -24,7 +24,7 @@ use topology::command::ApplyRoutingConfig;
 use topology::reply::ControlOutcome;
 use types::ids::{RequestId, RoutingConfigVersion, StaffId};
 
-use super::{Proposer, convert, encoding};
+use super::{Proposer, convert, encoding, history};
 
 /// Maximum time that `apply_routing_config` waits for the cells to adopt a new configuration.
 const ADOPTION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -44,6 +44,12 @@ pub struct ControlHandler {
 
 /// Checks that `text` is a valid routing configuration, or returns one line per problem.
 pub fn validate_routing_config(text: &str) -> Result<(), Vec<String>> {
+    let (bytes, limit) = (text.len(), limits::ROUTING_CONFIG_BYTES_MAX);
+    if bytes > limit {
+        return Err(vec![format!(
+            "the text has {bytes} bytes; the limit is {limit}"
+        )]);
+    }
     match encoding::parse_routing_config(text) {
         Ok(_) => Ok(()),
         Err(faults) => {
@@ -203,13 +209,10 @@ impl ControlHandler {
                 .find(|stored| stored.version.0 == version),
         };
         match found {
-            Some(stored) => {
-                let toml = encoding::render_routing_config(&stored.config);
-                Ok(GetRoutingConfigResponse {
-                    version: stored.version.0,
-                    toml,
-                })
-            }
+            Some(stored) => Ok(GetRoutingConfigResponse {
+                version: stored.version.0,
+                toml: encoding::routing_config_text(stored),
+            }),
             None if request.version == 0 => Ok(GetRoutingConfigResponse::default()),
             None => Err(errors::field_invalid(
                 "version",
@@ -294,10 +297,7 @@ impl ControlHandler {
                 });
             }
         };
-        let changes = requests::config_diff::summarize(
-            current.as_ref().map(|stored| &*stored.config),
-            &config,
-        );
+        let changes = history::changes(current.as_deref(), &config, &request.toml);
         if request.dry_run {
             return Ok(ApplyRoutingConfigResponse {
                 version,
@@ -312,6 +312,7 @@ impl ControlHandler {
             by: StaffId::new(by).map_err(convert::invalid_field("requested_by"))?,
             expected: RoutingConfigVersion(request.expected_version),
             config: Arc::new(config),
+            source: request.toml.into(),
         });
         let done = self
             .proposer

@@ -15,6 +15,7 @@ use topology::ControlState;
 use topology::reply::{ControlOutcome, RequestScope};
 use topology::state::StoredRoutingConfig;
 use types::ids::RequestId;
+use types::routing_config::RoutingConfig;
 
 use super::encoding;
 use super::handler::{ControlHandler, author_or_default};
@@ -58,7 +59,7 @@ impl ControlHandler {
         };
         let apply = ApplyRoutingConfigRequest {
             request_id: request.request_id,
-            toml: encoding::render_routing_config(&stored.config),
+            toml: encoding::routing_config_text(stored),
             expected_version: request.expected_version,
             dry_run: false,
             requested_by: request.requested_by,
@@ -88,6 +89,17 @@ fn previous_result(state: &ControlState, request: &RevertRoutingConfigRequest) -
     }
 }
 
+/// Summarizes how `config`, which was parsed from `text`, differs from the version `before`.
+pub(super) fn changes(
+    before: Option<&StoredRoutingConfig>,
+    config: &RoutingConfig,
+    text: &str,
+) -> Vec<String> {
+    let text_differs = before.is_some_and(|before| *before.source != *text);
+    let before = before.map(|before| &*before.config);
+    requests::config_diff::summarize_edit(before, config, text_differs)
+}
+
 fn versions(state: &ControlState) -> Vec<RoutingConfigVersion> {
     let before = std::iter::once(None).chain(state.routing_configs.iter().map(Some));
     let listed = state
@@ -96,9 +108,7 @@ fn versions(state: &ControlState) -> Vec<RoutingConfigVersion> {
         .zip(before)
         .map(|(stored, before)| {
             let mut changes = match before {
-                Some(before) => {
-                    requests::config_diff::summarize(Some(&before.config), &stored.config)
-                }
+                Some(before) => changes(Some(before), &stored.config, &stored.source),
                 None => Vec::new(),
             };
             let omitted = changes.len().saturating_sub(MAX_CHANGES_LISTED);
@@ -128,7 +138,6 @@ mod tests {
 
     use topology::idempotency::{ControlRequestRecord, ControlRequestTable};
     use types::ids::{CellTime, RoutingConfigVersion, StaffId};
-    use types::routing_config::RoutingConfig;
 
     use super::*;
 
@@ -138,6 +147,7 @@ mod tests {
             wall_ms: version * 1_000,
             by: StaffId::new("lin").unwrap(),
             config: Arc::new(config),
+            source: "".into(),
         })
     }
 
@@ -178,6 +188,12 @@ mod tests {
             listed[2].changes.is_empty(),
             "the preceding version is no longer retained"
         );
+    }
+
+    #[test]
+    fn version_without_text_is_rendered() {
+        let text = encoding::routing_config_text(&stored(1, sample()));
+        assert_eq!(text, codec::routing_toml::render(&sample()));
     }
 
     #[test]

@@ -419,6 +419,7 @@ impl Reconciler {
             by: system_author()?,
             expected: RoutingConfigVersion(0),
             config: Arc::new(config),
+            source: bootstrap.routing_config.as_str().into(),
         }))
     }
 

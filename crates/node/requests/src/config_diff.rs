@@ -47,6 +47,19 @@ pub fn parse_with_placement(
     codec::routing_toml::parse_with(text, further).map_err(faults)
 }
 
+/// Like [`summarize`], but also reports an edit that changes the text and none of the settings.
+pub fn summarize_edit(
+    before: Option<&RoutingConfig>,
+    after: &RoutingConfig,
+    text_differs: bool,
+) -> Vec<String> {
+    let mut lines = summarize(before, after);
+    if lines.is_empty() && text_differs {
+        lines.push("comments or layout changed".to_owned());
+    }
+    lines
+}
+
 /// Returns one summary line per changed section, in file order. If `before` is `None`, returns a
 /// single line that describes the new configuration.
 pub fn summarize(before: Option<&RoutingConfig>, after: &RoutingConfig) -> Vec<String> {

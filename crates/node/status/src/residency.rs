@@ -76,6 +76,7 @@ mod tests {
             wall_ms: 0,
             by: StaffId::new("op").unwrap(),
             config: Arc::new(config),
+            source: "".into(),
         };
         let members = names.iter().zip(1..);
         let cell = CellRecord {

@@ -45,6 +45,7 @@ mod record_store;
 mod recover;
 mod replace_node;
 mod rollback;
+mod routing_text;
 mod sites;
 mod skip_entry;
 mod spool_order;

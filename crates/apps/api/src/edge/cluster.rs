@@ -67,6 +67,7 @@ impl Edge {
         validate::max_bytes("toml", &request.toml, limits::ROUTING_CONFIG_BYTES_MAX)?;
         let active = GetRoutingConfigRequest { version: 0 };
         let active = self.forward(CONTROL_GROUP, &active, &call).await;
+        let text_differs = active.as_ref().is_ok_and(|it| it.toml != request.toml);
         // If the control group is unreachable, fall back to the configuration that the local cell
         // has adopted.
         let (current_version, current) = match active {
@@ -86,7 +87,8 @@ impl Edge {
             ..errors_and_warnings(&parsed, current.as_ref(), self.clock().now_ms())
         };
         if let Ok(versioned) = &parsed {
-            checked.changes = config_diff::summarize(current.as_ref(), versioned);
+            checked.changes =
+                config_diff::summarize_edit(current.as_ref(), versioned, text_differs);
             (checked.differences, checked.differences_omitted) =
                 config_diff::list_differences(current.as_ref(), versioned);
         }

@@ -1,7 +1,7 @@
 //! `antiphon routing diff`: compares a routing configuration with the active one, key by key.
 //!
 //! The cluster computes the differences, and this module prints them to stdout in the syntax of
-//! `routing.toml`. The exit code is 0 only if nothing would change.
+//! `routing.toml`. The exit code is 0 only if no setting would change.
 
 use std::path::Path;
 
@@ -46,11 +46,14 @@ pub fn differs(checked: &api::CheckRoutingConfigResponse) -> bool {
 
 fn print_summary(checked: &api::CheckRoutingConfigResponse, file: &Path) {
     let version = checked.current_version;
-    if !differs(checked) {
+    if differs(checked) {
+        eprintln!("the active version is {version}");
+    } else if checked.changes.is_empty() {
         eprintln!("{} matches the active version {version}", file.display());
         return;
+    } else {
+        eprintln!("only comments or layout differ from the active version {version}");
     }
-    eprintln!("the active version is {version}");
     eprintln!(
         "try: antiphon routing apply {} --expect {version}",
         file.display()

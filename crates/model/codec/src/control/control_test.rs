@@ -209,14 +209,17 @@ fn commands() -> impl Strategy<Value = ControlCommand> {
             })
         }),
         any::<u32>().prop_map(|cell| ControlCommand::CellRunning { cell: CellId(cell) }),
-        (names(), any::<u64>(), routing_configs()).prop_map(|(by, expected, config)| {
-            ControlCommand::ApplyRoutingConfig(ApplyRoutingConfig {
-                request_id: request("p-1"),
-                by,
-                expected: RoutingConfigVersion(expected),
-                config: Arc::new(config),
-            })
-        }),
+        (names(), any::<u64>(), routing_configs(), texts()).prop_map(
+            |(by, expected, config, source)| {
+                ControlCommand::ApplyRoutingConfig(ApplyRoutingConfig {
+                    request_id: request("p-1"),
+                    by,
+                    expected: RoutingConfigVersion(expected),
+                    config: Arc::new(config),
+                    source: source.into(),
+                })
+            }
+        ),
     ]
 }
 
@@ -251,6 +254,7 @@ fn embedded_routing_config_has_its_own_format_version() {
         by: "op".parse().expect("well formed"),
         expected: RoutingConfigVersion(0),
         config: Arc::new(empty_routing_config()),
+        source: "".into(),
     };
     let entry = ControlEntry {
         at: CellTime(1),

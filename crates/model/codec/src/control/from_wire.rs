@@ -321,5 +321,6 @@ fn apply_routing_config(stored: &pb::ApplyRoutingConfig) -> DecodeResult<ApplyRo
             stored.config.as_ref(),
             "config",
         )?)?),
+        source: stored.source.as_str().into(),
     })
 }

@@ -303,5 +303,6 @@ fn apply_routing_config(apply: &ApplyRoutingConfig) -> pb::ApplyRoutingConfig {
         by: apply.by.to_string(),
         expected_version: apply.expected.0,
         config: Some(crate::routing_config::routing_config_to_wire(&apply.config)),
+        source: apply.source.to_string(),
     }
 }

@@ -263,6 +263,7 @@ fn routing_config(stored: &pb::ControlRoutingConfig) -> DecodeResult<StoredRouti
             stored.config.as_ref(),
             "routing_config.config",
         )?)?),
+        source: stored.source.as_str().into(),
     })
 }
 

@@ -10,7 +10,9 @@ use topology::home::AgentPlacement;
 use topology::idempotency::ControlRequestRecord;
 use topology::reply::RequestScope;
 use topology::sites::SiteFailover;
-use topology::state::{CellRecord, DecommissionRecord, DrainRecord, NodeRecord};
+use topology::state::{
+    CellRecord, DecommissionRecord, DrainRecord, NodeRecord, StoredRoutingConfig,
+};
 use topology::{ControlOutcome, ControlState};
 use types::ids::{AgentId, CellId, NodeId};
 
@@ -59,16 +61,8 @@ pub(super) fn records(state: &ControlState) -> Vec<Record> {
     });
     let placements = state.agent_placements.iter();
     let placements = placements.map(|(agent, value)| Body::AgentPlacement(placement(agent, value)));
-    let configs = state.routing_configs.iter().map(|stored| {
-        Body::RoutingConfig(pb::ControlRoutingConfig {
-            version: stored.version.0,
-            wall_ms: stored.wall_ms,
-            by: stored.by.to_string(),
-            config: Some(crate::routing_config::routing_config_to_wire(
-                &stored.config,
-            )),
-        })
-    });
+    let configs = state.routing_configs.iter();
+    let configs = configs.map(|stored| Body::RoutingConfig(routing_config(stored)));
     let layouts = &state.layouts;
     let staged = layouts
         .staged
@@ -91,6 +85,18 @@ pub(super) fn records(state: &ControlState) -> Vec<Record> {
         .chain(staged)
         .chain(requests);
     bodies.map(|body| Record { record: Some(body) }).collect()
+}
+
+fn routing_config(stored: &StoredRoutingConfig) -> pb::ControlRoutingConfig {
+    pb::ControlRoutingConfig {
+        version: stored.version.0,
+        wall_ms: stored.wall_ms,
+        by: stored.by.to_string(),
+        config: Some(crate::routing_config::routing_config_to_wire(
+            &stored.config,
+        )),
+        source: stored.source.to_string(),
+    }
 }
 
 fn placement(agent: &AgentId, placement: &AgentPlacement) -> pb::ControlAgentPlacement {

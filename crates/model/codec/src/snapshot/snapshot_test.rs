@@ -332,6 +332,7 @@ fn apply_routing_config(expected: u32) -> ControlCommand {
         by: operator(),
         expected: RoutingConfigVersion(u64::from(expected)),
         config: std::sync::Arc::new(config),
+        source: format!("# Version {expected}\n").into(),
     })
 }
 
