@@ -1,7 +1,7 @@
 // Kills the site that both a customer's and an agent's page use, with three real processes.
 
 import { acceptOffer, goReady, reply, transcript as deskTranscript } from "./support/desk.js";
-import { createTeam, expect, signIn, test } from "./support/fixtures.js";
+import { PASSWORD, createTeam, expect, newId, signIn, test } from "./support/fixtures.js";
 import { SAMPLE_ROUTING, startProcesses } from "./support/processes.js";
 import { openWidget, send, transcript as widgetTranscript } from "./support/widget.js";
 
@@ -22,6 +22,7 @@ test("a conversation continues after kill -9 of the site that both pages use", a
   const cluster = await startProcesses({ routing: SAMPLE_ROUTING });
   try {
     const team = await createTeam(cluster, { site: "fra" });
+    await cluster.api("UserService/AddUser", { requestId: newId(), name: "root", role: "ROLE_ADMIN", password: PASSWORD });
     await signIn(agent, cluster.urls.fra, team.agent, "/desk");
     await goReady(agent);
     const customer = await newPerson();

@@ -98,13 +98,17 @@ function SetupForm() {
 
 export function SignInPage() {
   const info = connection.info.value;
-  const isSetup = info?.needsFirstAdmin && !info.dev && (!info.ssoEnabled || route.value.segments[0] === "setup");
+  const [prefersSetup, setPrefersSetup] = useState(!info?.ssoEnabled || route.peek().segments[0] === "setup");
+  const isSetup = info?.needsFirstAdmin && prefersSetup;
   useEffect(() => void (document.title = `${t("signIn")} · Antiphon`));
   return html`<main class="sign-in">
     <div class="card">
       <img src="/assets/favicon.svg" alt="" width="40" height="40" />
       <h1>${t(isSetup ? "setupTitle" : "signInTitle")}</h1>
       ${isSetup ? html`<${SetupForm} />` : html`<${SignInForm} />`}
+      ${info?.needsFirstAdmin && html`<button type="button" class="btn ghost" onClick=${() => setPrefersSetup(!isSetup)}>
+        ${t(isSetup ? "haveAccount" : "setUpInstead")}
+      </button>`}
       ${info?.dev && html`<p class="muted sm">${t("devHint")}</p>`}
     </div>
     <div class="segments" role="group" aria-label=${t("language")}>
