@@ -1,0 +1,296 @@
+// The agent desk, with customers and supervisors acting through the API.
+
+import { apiClient } from "./support/cluster.js";
+import { acceptOffer, goReady, reply, transcript } from "./support/desk.js";
+import { HOSTILE, PASSWORD, createTeam, expect, expectAccessible, newId, signIn, test } from "./support/fixtures.js";
+
+const button = (page, name) => page.getByRole("button", { name, exact: true });
+const textbox = (page, name) => page.getByRole("textbox", { name, exact: true });
+const rows = (page) => page.getByRole("tabpanel", { name: "Mine" }).getByRole("link");
+const say = ({ api, conversationId }, text) => api("ConversationService/Send", { requestId: newId(), conversationId, text });
+
+/** Returns the messages from agents that a customer can read. */
+async function replies({ api, conversationId }) {
+  const { items } = await api("ConversationService/GetTranscript", { conversationId });
+  return items.filter(({ message }) => message?.author.kind === "KIND_AGENT").map(({ message }) => message.text);
+}
+
+/** Signs in as the team's agent, and accepts a new conversation. */
+async function startChat(page, cluster, team, text, name) {
+  await signIn(page, cluster.urls.fra, team.agent, "/desk");
+  await goReady(page);
+  const customer = await team.openConversation(text, name);
+  await acceptOffer(page);
+  return customer;
+}
+
+async function expectNoSidewaysScrolling(page) {
+  const overflowing = (elements) => elements.filter((it) => it.scrollWidth > it.clientWidth + 1).map((it) => it.className);
+  expect(await page.locator("html, main, main > *, main .scroll").evaluateAll(overflowing)).toEqual([]);
+}
+
+test("an agent handles a conversation from offer to wrap-up by keyboard", async ({ page, cluster, team }) => {
+  const canned = { shortcut: `hi-${team.agent}`, text: "Hello {{customer.name}}, I am {{agent.name}}. {{attribute.order}}", shared: true };
+  await cluster.api("DeskService/SetCannedReply", { requestId: newId(), reply: canned });
+  await signIn(page, cluster.urls.fra, team.agent, "/desk");
+  await expect(button(page, "Status: Not ready")).toBeVisible();
+  await button(page, "Start taking conversations").press("Enter");
+  const customer = await team.openConversation("My hotel has not confirmed the booking.");
+  const { conversationId } = customer;
+  await expect(page.getByRole("group", { name: "Offer from Casey Customer" })).toBeVisible();
+  await expect(page).toHaveTitle(/^\(1\) Desk/);
+  await page.keyboard.press("y");
+  await expect(textbox(page, "Reply")).toBeFocused();
+
+  await test.step("a canned reply is not sent until its variables are filled in", async () => {
+    await page.keyboard.type(`/${canned.shortcut}`);
+    await expect(page.getByRole("option")).toContainText("Hello Casey Customer, I am Ada Lovelace.");
+    await page.keyboard.press("Enter");
+    await page.keyboard.press("Enter");
+    await expect(page.getByRole("alert")).toContainText("Replace {{attribute.order}}");
+    await page.keyboard.type("One moment.");
+    await textbox(page, "Reply").dispatchEvent("keydown", { key: "Enter", isComposing: true });
+    await expect(textbox(page, "Reply")).toHaveValue("Hello Casey Customer, I am Ada Lovelace. One moment.");
+    await page.keyboard.press("Enter");
+    await expect(transcript(page)).toContainText(/One moment\..*Sent/);
+  });
+
+  await test.step("typing and read indicators", async () => {
+    const { items } = await customer.api("ConversationService/GetTranscript", { conversationId });
+    await customer.api("ConversationService/SendIndicator", { conversationId, typing: true, readSequence: items.at(-1).sequence });
+    await expect(page.getByText("Casey Customer is typing…")).toBeVisible();
+    await expect(transcript(page)).toContainText(/One moment\..*Read/);
+    await say(customer, "Thank you. I arrive tomorrow night.");
+    await expect(transcript(page)).toContainText("I arrive tomorrow night.");
+    await expect(page.getByText("Casey Customer is typing…")).toBeHidden();
+  });
+
+  await test.step("a reply that is refused during a hold returns to the composer", async () => {
+    await page.keyboard.press("Escape");
+    await page.keyboard.press("n");
+    await page.keyboard.type("The hotel holds the room.\n");
+    await expect(transcript(page)).toContainText(/Internal note.*The hotel holds the room/);
+    await page.keyboard.press("Escape");
+    await page.keyboard.press("h");
+    await expect(page.getByRole("heading", { name: "On hold · 1" })).toBeVisible();
+    await page.keyboard.press("r");
+    await page.keyboard.type("Your room is guaranteed.\n");
+    await expect(page.getByRole("alert")).toHaveText("Not sent. This conversation is on hold. Resume it to reply.");
+    await expect(textbox(page, "Reply")).toHaveValue("Your room is guaranteed.");
+    await button(page, "Resume").press("Enter");
+    await expect(button(page, "Hold")).toBeVisible();
+    await textbox(page, "Reply").press("Enter");
+    await expect.poll(() => replies(customer)).toEqual(["Hello Casey Customer, I am Ada Lovelace. One moment.", "Your room is guaranteed."]);
+  });
+
+  await team.openConversation("Can I change my flight?", "Oliver Grant");
+  await expect(page.getByRole("group", { name: "Offer from Oliver Grant" })).toBeVisible();
+  await page.keyboard.type("/");
+  await expectAccessible(page, "desk");
+  await page.keyboard.press("Backspace");
+  await button(page, "Status: Ready").press("Enter");
+  await page.getByRole("menuitemradio", { name: "Lunch" }).press("Enter");
+  await expect(button(page, "Status: Lunch")).toBeFocused();
+
+  await page.keyboard.press("e");
+  await page.getByRole("dialog").getByRole("button", { name: "Resolve" }).press("Enter");
+  await expect(page.getByRole("radio", { name: "Resolved" })).toBeFocused();
+  await page.keyboard.press("ArrowRight");
+  await page.keyboard.press("Tab");
+  await page.keyboard.type("Send the confirmation tomorrow.");
+  await expectAccessible(page, "desk-wrap-up");
+  await button(page, "Finish wrap-up").press("Enter");
+  await expect(page).toHaveURL(/\/desk$/);
+  expect(await cluster.api("DeskService/GetAnnotations", { conversationId }))
+    .toMatchObject({ disposition: "follow-up", summary: "Send the confirmation tomorrow." });
+
+  await page.keyboard.press("?");
+  await expectAccessible(page, "desk-shortcuts");
+  await page.getByLabel("Use single-key shortcuts").uncheck();
+  await page.keyboard.press("Escape");
+  await page.keyboard.press("?");
+  await expect(page.getByRole("dialog")).toHaveCount(0);
+});
+
+test("drafts and unsent replies survive a reload, and two tabs agree", async ({ page, context, cluster, team }) => {
+  const customer = await startChat(page, cluster, team);
+
+  // The first reply is stored but not confirmed, and the second waits behind it.
+  await page.route("**/*.AgentService/Reply", async (route) => (await route.fetch().catch(() => {}), route.abort().catch(() => {})));
+  await reply(page, "First");
+  await reply(page, "Second");
+  await textbox(page, "Reply").fill("A draft");
+  await expect(transcript(page)).toContainText(/First.*Sent.*Second.*Sending/);
+  expect(await replies(customer)).toEqual(["First"]);
+  const url = page.url();
+  await page.goto("about:blank");
+  await page.unrouteAll({ behavior: "ignoreErrors" });
+  await page.goto(url);
+  await expect(textbox(page, "Reply")).toHaveValue("A draft");
+  await expect(transcript(page)).toContainText(/Second.*Sent/);
+  expect(await replies(customer)).toEqual(["First", "Second"]);
+
+  const tab = await context.newPage();
+  await tab.goto(url);
+  await expect(textbox(tab, "Reply")).toHaveValue("A draft");
+  await textbox(tab, "Reply").press("Enter");
+  await expect(transcript(page).getByText("A draft")).toHaveCount(1);
+  await expect(textbox(page, "Reply")).toHaveValue("");
+
+  await button(tab, "Status: Ready").click();
+  await tab.getByRole("menuitem", { name: "After my current conversations" }).click();
+  await tab.getByLabel("Next status").selectOption("Training");
+  await button(tab, "Save").click();
+  await expect(page.getByText("After your current conversations: Training")).toBeVisible();
+
+  const order = { agent: team.agent, reason: "Fire drill" };
+  await cluster.api("SupervisorService/SetAgentStatus", { ...order, requestId: newId(), status: { reason: "meeting" } });
+  await expect(page.getByText(/set your status to Meeting\. Reason: Fire drill/)).toBeVisible();
+  await textbox(page, "Reply").fill("Never sent");
+  await cluster.api("SupervisorService/SignOutAgent", { ...order, requestId: newId() });
+  for (const each of [page, tab]) await expect(each.getByText(/You were signed out of the desk/)).toBeVisible();
+  await expect(page.getByLabel("Your unsent text")).toHaveValue("Never sent");
+  const session = async () => (await cluster.api("SupervisorService/GetAgent", { agent: team.agent })).agent.session;
+  expect(await session()).toBe("0");
+  await button(tab, "Start a new session").click();
+  await expect(button(page, "Status: Not ready")).toBeVisible();
+
+  await tab.close();
+  await page.getByRole("button", { name: /^Account of/ }).click();
+  await page.getByRole("menuitem", { name: "Sign out" }).click();
+  await expect(page.getByLabel("User name")).toBeVisible();
+  expect(await session()).toBe("0");
+});
+
+test("colleagues are mentioned, consulted and given conversations", async ({ page, newPerson, cluster, team }) => {
+  const customer = await startChat(page, cluster, team);
+  const ben = await newPerson();
+  await signIn(ben, cluster.urls.fra, team.colleague, "/desk");
+  await goReady(ben);
+
+  await button(page, "Note").click();
+  await textbox(page, "Note").fill(`Please look, @${team.colleague.slice(0, -1)}`);
+  await page.getByRole("option", { name: /Ben Okafor/ }).click();
+  await button(page, "Add note").click();
+  await ben.getByRole("tab", { name: "Mentions 1" }).click();
+  await ben.getByRole("link", { name: /Ada Lovelace.*Please look/ }).click();
+  await expect(transcript(ben)).toContainText(`Please look, @${team.colleague}`);
+  await expect(ben.getByRole("tab", { name: "Mentions", exact: true })).toBeVisible();
+
+  await button(page, "More actions").click();
+  await page.getByRole("menuitem", { name: "Consult a colleague" }).click();
+  await page.getByRole("dialog").getByLabel("Search").fill(team.supervisor);
+  await page.getByRole("radio", { name: /Sue Tanaka/ }).check();
+  await page.getByLabel("Your question").fill("May I refund this?");
+  await button(page, "Start the consultation").click();
+  await expect(page.getByText("Consulting Sue Tanaka.")).toBeVisible();
+  await button(page, "End the consultation").click();
+  await expect(page.getByText("Consulting Sue Tanaka.")).toBeHidden();
+
+  await test.step("a warm transfer to a site consults an available colleague there", async () => {
+    await button(page, "Transfer").click();
+    await button(page, "Site").click();
+    await page.getByRole("radio", { name: /Frankfurt/ }).check();
+    await page.getByLabel("Consult first").check();
+    await expectAccessible(page, "desk-transfer");
+    await button(page, "Start the consultation").click();
+    await expect(page.getByText("Consulting Ben Okafor.")).toBeVisible();
+    await expect(ben.getByRole("link", { name: /Can you take over.*Consultation/ })).toBeVisible();
+    await expectAccessible(ben, "desk-mentions");
+    await button(page, "Complete the transfer").click();
+    await acceptOffer(ben);
+    await reply(ben, "Ben here.");
+    await expect.poll(() => replies(customer)).toEqual(["Ben here."]);
+    await expect(ben.getByRole("link", { name: /Consultation/ })).toBeHidden();
+    await button(page, "Finish wrap-up").click();
+    await expect(rows(page)).toHaveCount(0);
+  });
+
+  await test.step("a cold transfer to an agent carries its note", async () => {
+    await button(ben, "Transfer").click();
+    await button(ben, "Agent").click();
+    await ben.getByRole("radio", { name: /Sue Tanaka/ }).check();
+    await ben.getByRole("dialog").getByRole("button", { name: "Transfer", exact: true }).click();
+    await expect(ben.getByRole("dialog").getByRole("alert")).toHaveText("The agent is offline.");
+    await ben.getByRole("radio", { name: /Ada Lovelace/ }).check();
+    await ben.getByLabel("Note for your colleague").fill("Back to you.");
+    await ben.getByRole("dialog").getByRole("button", { name: "Transfer", exact: true }).click();
+    await acceptOffer(page);
+    await expect(transcript(page)).toContainText("Back to you.");
+  });
+
+  await button(page, "Transfer").click();
+  await page.getByRole("radio", { name: /^(?!queue-)/ }).first().check();
+  await page.getByRole("dialog").getByRole("button", { name: "Transfer", exact: true }).click();
+  await expect(button(page, "Finish wrap-up")).toBeVisible();
+  const { conversation } = await cluster.api("SupervisorService/GetConversation", { conversationId: customer.conversationId });
+  expect(conversation.queue).not.toBe(team.queue);
+});
+
+test("the list puts the longest wait first, and hostile or long transcripts stay harmless", async ({ page, cluster, team }) => {
+  const first = await startChat(page, cluster, team, HOSTILE, `<b>Eve</b>\u202E${"W".repeat(100)}`);
+  await say(first, "x".repeat(60_000));
+  await expect(button(page, "Show all")).toBeVisible();
+  await expect(transcript(page)).toContainText("<img src=x onerror=alert(1)>");
+  await expect(transcript(page).locator("a, img, script")).toHaveCount(0);
+  expect(await page.getByRole("main").textContent()).not.toContain("\u202E");
+  await expectNoSidewaysScrolling(page);
+  await page.setViewportSize({ width: 1024, height: 720 });
+  await expectNoSidewaysScrolling(page);
+  await expectAccessible(page, "desk-narrow");
+  await reply(page, "Answered");
+
+  const second = await team.openConversation("Still waiting", "Hannah Moore");
+  await acceptOffer(page);
+  await page.mouse.move(600, 300);
+  await expect(rows(page)).toHaveText([/Hannah Moore/, /Eve.*You: Answered.*Replied/]);
+
+  // Rows hold still under the pointer.
+  await rows(page).last().hover();
+  await say(first, "One more thing");
+  await expect(rows(page).last()).toContainText("1 unread");
+  await reply(page, "Hello Hannah");
+  await expect(rows(page)).toHaveText([/Hannah Moore.*Replied/, /Eve/]);
+  await page.mouse.move(600, 300);
+  await expect(rows(page)).toHaveText([/Eve/, /Hannah Moore/]);
+
+  const { conversationId } = second;
+  const { token } = await apiClient(cluster.url)("AuthService/SignIn", { name: team.supervisor, password: PASSWORD });
+  const whisper = (text) => apiClient(cluster.url, token)("SupervisorService/Whisper", { requestId: newId(), conversationId, text });
+  for (let batch = 0; batch < 8; batch++) await Promise.all(Array.from({ length: 20 }, (_, at) => whisper(`Note ${batch}.${at}`)));
+  await whisper("The last note");
+  await expect(transcript(page).getByText("The last note")).toBeInViewport();
+  await expect(transcript(page)).not.toContainText("Still waiting");
+  await button(page, "Show earlier messages").click();
+  await expect(transcript(page)).toContainText("Still waiting");
+  const scrollTop = () => transcript(page).evaluate((element) => element.scrollTop);
+  const before = await scrollTop();
+  await say(second, "Are you there?");
+  await expect(transcript(page).getByText("Are you there?")).not.toBeInViewport();
+  await expect(transcript(page)).toContainText("Are you there?");
+  expect(await scrollTop()).toBe(before);
+  await button(page, "Go to the latest message").click();
+  await expect(transcript(page).getByText("Are you there?")).toBeInViewport();
+});
+
+test("missed offers and a late first reply are explained in the agent's language", async ({ newPerson, cluster }) => {
+  const timers = 'timers = { offer = "4s", max_missed_offers = 1, missed_offer_backoff = "1s", first_reply_warn = "1s" }';
+  const team = await createTeam(cluster, { queueOptions: timers });
+  const page = await newPerson({ viewport: { width: 1440, height: 900 } });
+  await signIn(page, cluster.urls.fra, team.agent, "/desk");
+  await goReady(page);
+  await team.openConversation("慕尼黑的酒店已经扣款了，但一直没收到确认单。", "陈雨桐");
+  await expect(button(page, "Status: Not responding")).toBeVisible();
+  await button(page, "I am back").click();
+  await acceptOffer(page);
+  await expect(page.getByRole("alert")).toContainText("The customer is waiting for your first reply.");
+  for (const [language, label] of [["de", "Weiterleiten"], ["zh-Hans", "转接"]]) {
+    await page.evaluate(async (tag) => ((await import("/assets/app/preferences.js")).preferences.language.value = tag), language);
+    await expect(button(page, label)).toBeVisible();
+    await expectNoSidewaysScrolling(page);
+    if (process.env.SCREENSHOTS) await page.screenshot({ path: `screenshots/desk-${language}.png` });
+  }
+  await textbox(page, "回复").fill("陈女士您好");
+  await button(page, "发送").click();
+  await expect(page.getByRole("alert")).toBeHidden();
+});
