@@ -2,7 +2,7 @@
 
 import { serverStream } from "../../crates/apps/console/ui/lib/connect.js";
 import { apiClient } from "./support/cluster.js";
-import { acceptOffer, goReady, transcript } from "./support/desk.js";
+import { acceptOffer, goReady, reply, transcript } from "./support/desk.js";
 import { HOSTILE, PASSWORD, createTeam, expect, expectAccessible, newId, signIn, test as base } from "./support/fixtures.js";
 
 const test = base.extend({
@@ -138,7 +138,7 @@ test("a supervisor assigns, transfers, requeues and closes, and each action is a
   await dialog.getByRole("radio", { name: /Ben Okafor/ }).check();
   await dialog.getByLabel("Reason").fill("Ben knows this customer");
   await button(dialog, "Assign").click();
-  await expect(dialog.getByRole("alert")).toBeVisible();
+  await expect(dialog.getByRole("alert")).toHaveText("The agent is offline.");
   await expectAccessible(page, "supervisor-assign");
   await startAgent(team.colleague);
   await expectAt(`ACTIVE ${team.queue} ${team.colleague}`);
@@ -159,7 +159,7 @@ test("a supervisor assigns, transfers, requeues and closes, and each action is a
   await expect(header(page)).toContainText("Active");
   await chooseFromMenu(page, "Transfer");
   await button(dialog, "Agent").click();
-  await dialog.getByLabel("Find an agent").fill("love");
+  await dialog.getByRole("searchbox").fill("love");
   await dialog.getByRole("radio", { name: /Ada Lovelace/ }).check();
   await confirm(page, "Transfer", "Ada speaks German");
   await expect(header(page)).toContainText(/Active.*Ada Lovelace/s);
@@ -243,4 +243,58 @@ test("a supervisor finds past conversations, reads earlier ones and tags them", 
   await expect(page).toHaveURL(/to=2020-01-01/);
   await page.getByRole("button", { name: /^Remove filter Ended until/ }).click();
   await expect(rows).toHaveCount(1);
+});
+
+test("an agent consults and mentions a colleague, and a supervisor takes over", async ({ page, newPerson, cluster, team }) => {
+  const [ada, ben] = [await newPerson(), page];
+  await signIn(ada, cluster.url, team.agent, "/desk");
+  await goReady(ada);
+  const { conversationId, api: customer } = await team.openConversation("Can I change my flight?");
+  await acceptOffer(ada);
+  await reply(ada, "Let me check");
+
+  await signIn(ben, cluster.url, team.colleague, `/desk/${conversationId}?tab=mentions`);
+  await expect(ben.getByText("Conversation not available")).toBeVisible();
+  await ada.getByRole("button", { name: /^More/ }).click();
+  await ada.getByRole("menuitem", { name: "Consult a colleague" }).click();
+  await ada.getByRole("dialog").getByRole("searchbox").fill(team.colleague);
+  await expect(ada.getByRole("dialog").getByRole("radio")).toHaveCount(1);
+  await ada.getByRole("radio", { name: /Ben Okafor/ }).check();
+  await ada.getByRole("dialog").getByRole("textbox").fill("Is this fare flexible?");
+  await button(ada, "Start the consultation").click();
+
+  await ben.getByRole("link", { name: /Consultation/ }).click();
+  await expect(ben.getByText("Ada Lovelace is consulting you")).toBeVisible();
+  await expect(transcript(ben)).toContainText("Can I change my flight?");
+  await expect(ben.getByRole("button", { name: /Barge in|Take over|More actions/ })).toHaveCount(0);
+  await ben.getByRole("textbox", { name: "Whisper" }).fill("Yes, without a fee");
+  await button(ben, "Send whisper").click();
+  await expect(transcript(ada)).toContainText("Yes, without a fee");
+  await expectAccessible(ben, "supervisor-consulted");
+  await button(ben, "End the consultation").click();
+  await expect(transcript(ben)).toBeHidden();
+  await expect(ada.getByText("Consulting Ben Okafor.")).toBeHidden();
+
+  await button(ada, "Note").click();
+  await ada.getByRole("textbox", { name: "Note" }).fill(`@${team.colleague} thanks for the help`);
+  await button(ada, "Add note").click();
+  await expect(ben.getByRole("link", { name: /unread.*Mention/i })).toBeVisible();
+  await ben.getByRole("link", { name: /Mention/ }).click();
+  await expect(ben.getByText("Ada Lovelace mentioned you")).toBeVisible();
+  await expect(ben.getByRole("link", { name: /unread.*Mention/i })).toBeHidden();
+
+  const sue = await newPerson();
+  await signIn(sue, cluster.url, team.supervisor, `/conversations/${conversationId}`);
+  await button(sue, "Take over").click();
+  await confirm(sue, "Take over", "The customer asked for a manager");
+  await expect(sue).toHaveURL(new RegExp(`/desk/${conversationId}`));
+  await reply(sue, "I have changed your flight");
+  expect(await whereIs(cluster, conversationId)).toBe(`ACTIVE ${team.queue} ${team.supervisor}`);
+  const customerView = async () => JSON.stringify(await customer("ConversationService/GetTranscript", { conversationId }));
+  await expect.poll(customerView).toContain("I have changed your flight");
+  expect(await customerView()).not.toMatch(/flexible|without a fee|thanks for|manager/);
+
+  expect(await auditedActions(cluster, team.supervisor, conversationId)).toContain("TakeOver");
+  expect(await auditedActions(cluster, team.agent, conversationId)).toEqual(expect.arrayContaining(["StartConsultation", "MentionColleagues"]));
+  expect(await auditedActions(cluster, team.colleague, conversationId)).toEqual(expect.arrayContaining(["Whisper", "EndConsultation"]));
 });

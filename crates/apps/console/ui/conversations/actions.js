@@ -6,19 +6,23 @@ import { icon } from "../components/icon.js";
 import { Menu } from "../components/menu.js";
 import { toast } from "../components/toast.js";
 import { takeOver } from "../desk/index.js";
+import { explained } from "../desk/session.js";
 import { connection, newId } from "../lib/connection.js";
 import { html, useState } from "../lib/preact.js";
 import { t } from "./messages.js";
 import { customerName, isLive, isWaiting } from "./summary.js";
-import { AgentFields, TransferFields } from "./targets.js";
+import { DestinationFields } from "./targets.js";
+
+/** @typedef {import("./targets.js").Kind} Kind */
+/** @typedef {Partial<Record<Kind, string>> & {wait: boolean}} Choice */
 
 /**
  * @typedef {object} Action
  * @property {"takeOver" | "assign" | "transfer" | "requeue" | "release" | "close"} name The prefix of its texts.
  * @property {import("../components/icon.js").IconName} icon
  * @property {(conversation: api.ConversationSummary) => boolean} applies
- * @property {(props: {conversation: api.ConversationSummary}) => import("../lib/preact.js").Children} [Fields]
- * @property {(request: {conversationId: string, requestId: string, reason: string}, values: Record<string, string>) => Promise<unknown>} run
+ * @property {Kind[]} [kinds] The kinds of destination, if it needs one.
+ * @property {(request: {conversationId: string, requestId: string, reason: string}, to: Choice) => Promise<unknown>} run
  */
 
 /** @param {api.ConversationSummary} conversation */
@@ -36,8 +40,8 @@ const ACTIONS = [
     name: "assign",
     icon: "user-plus",
     applies: (conversation) => isMovable(conversation) && isWaiting(conversation),
-    Fields: AgentFields,
-    run: (request, { toAgent, wait }) => connection.call("SupervisorService/AssignConversation", { ...request, agent: toAgent, wait: !!wait }),
+    kinds: ["agent"],
+    run: (request, { agent, wait }) => connection.call("SupervisorService/AssignConversation", { ...request, agent, wait }),
   },
   {
     name: "takeOver",
@@ -49,9 +53,9 @@ const ACTIONS = [
     name: "transfer",
     icon: "arrow-right-left",
     applies: isMovable,
-    Fields: TransferFields,
-    run: (request, { toQueue, toAgent, toSite, wait }) =>
-      connection.call("SupervisorService/TransferConversation", { ...request, toQueue, toAgent, toSite, wait: !!wait }),
+    kinds: ["queue", "agent", "site"],
+    run: (request, { queue, agent, site, wait }) =>
+      connection.call("SupervisorService/TransferConversation", { ...request, toQueue: queue, toAgent: agent, toSite: site, wait }),
   },
   {
     name: "requeue",
@@ -68,17 +72,19 @@ const ACTIONS = [
 ];
 
 /** @param {{action: Action, conversation: api.ConversationSummary, onDone: () => void, onClose: () => void}} props */
-function ActionDialog({ action: { name, Fields, run }, conversation, onDone, onClose }) {
+function ActionDialog({ action: { name, kinds, run }, conversation, onDone, onClose }) {
   const { conversationId, queue } = conversation;
+  const [destination, setDestination] = useState(/** @type {import("./targets.js").Destination} */ ({ kind: kinds?.[0] ?? "queue" }));
   /** @param {Record<string, string>} values */
-  async function submit(values) {
-    await run({ conversationId, requestId: newId(), reason: values.reason ?? "" }, values);
+  async function submit({ reason = "", wait }) {
+    const to = { [destination.kind]: destination.target?.id, wait: !!wait };
+    await run({ conversationId, requestId: newId(), reason }, to).catch((error) => Promise.reject(explained(error)));
     toast(t(`${name}Done`));
     onDone();
   }
   return html`<${Dialog} title=${t(`${name}Title`)} description=${t(`${name}Text`, { customer: customerName(conversation), queue })}
-    submitLabel=${t(name)} danger=${name === "close"} onSubmit=${submit} onClose=${onClose}>
-    ${Fields && html`<${Fields} conversation=${conversation} />`}
+    submitLabel=${t(name)} danger=${name === "close"} disabled=${kinds && !destination.target} onSubmit=${submit} onClose=${onClose}>
+    ${kinds && html`<${DestinationFields} kinds=${kinds} queue=${queue} destination=${destination} onChange=${setDestination} />`}
     <${ReasonField} />
   <//>`;
 }

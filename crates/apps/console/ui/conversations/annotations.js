@@ -3,10 +3,11 @@
 import { icon } from "../components/icon.js";
 import { ErrorBanner } from "../components/states.js";
 import { MessageText, plain } from "../components/text.js";
+import { choiceLabel, settings } from "../desk/catalog.js";
 import { connection, newId } from "../lib/connection.js";
 import { isSendKey, useAction, useQuery } from "../lib/hooks.js";
 import { html, useId, useRef } from "../lib/preact.js";
-import { t, translated } from "./messages.js";
+import { t } from "./messages.js";
 import { Section, sectionBody } from "./section.js";
 import { hasEnded } from "./summary.js";
 
@@ -53,14 +54,13 @@ export function Annotations({ conversation }) {
   const { conversationId } = conversation;
   const load = (/** @type {AbortSignal} */ signal) => connection.call("DeskService/GetAnnotations", { conversationId }, { signal });
   const query = useQuery(load, [conversationId], hasEnded(conversation) ? 0 : POLL_MS);
-  const settings = useQuery((signal) => connection.call("DeskService/GetDeskSettings", {}, { signal }), []).data?.settings;
   const { disposition = "", summary = "" } = query.data ?? {};
-  const label = settings?.dispositions.find(({ code }) => code === disposition)?.label || translated(`disposition:${disposition}`, disposition);
+  const label = choiceLabel(settings.value?.dispositions.find(({ code }) => code === disposition) ?? { code: disposition, label: "" });
   return html`${disposition && html`<${Section} title=${t("disposition")} aside=${html`<span class="chip"><span class="clip">${plain(label)}</span></span>`}>
       ${summary && html`<p class="soft"><${MessageText} text=${summary} /></p>`}
     <//>`}
     <${Section} key="tags" title=${t("tags")}>
       ${sectionBody(query, ({ tags }) => html`<${Tags} conversationId=${conversationId} tags=${tags}
-        suggested=${settings?.suggestedTags ?? []} onChange=${query.reload} />`)}
+        suggested=${settings.value?.suggestedTags ?? []} onChange=${query.reload} />`)}
     <//>`;
 }

@@ -4,26 +4,21 @@ import { me } from "../app/session.js";
 import { icon } from "../components/icon.js";
 import { MessageText } from "../components/text.js";
 import { toast, toastError } from "../components/toast.js";
-import { connection, newId } from "../lib/connection.js";
-import { useQuery } from "../lib/hooks.js";
+import { endConsultation } from "../desk/actions.js";
+import { inbox, markMentionRead, refreshInbox } from "../desk/inbox.js";
 import { html, useEffect } from "../lib/preact.js";
 import { t } from "./messages.js";
 
-const POLL_MS = 5_000;
-
 /** Also marks a mention as read. @param {{conversationId: string, onLeave: () => void}} props */
 export function Invitation({ conversationId, onLeave }) {
-  const inbox = useQuery((signal) => connection.call("DeskService/ListInbox", {}, { signal }), [], POLL_MS);
-  const items = inbox.data?.items.filter((item) => item.conversationId === conversationId) ?? [];
+  const items = inbox.value.filter((item) => item.conversationId === conversationId);
   const consultation = items.find(({ kind }) => kind === "INBOX_KIND_CONSULTATION");
   const mention = items.find(({ kind }) => kind === "INBOX_KIND_MENTION");
-  useEffect(() => {
-    if (mention && !mention.read) connection.call("DeskService/MarkMentionRead", { requestId: newId(), conversationId }).catch(toastError);
-  }, [mention?.wallMs]);
+  useEffect(() => void (mention && !mention.read && markMentionRead(conversationId)), [mention?.wallMs]);
   async function end() {
-    await connection.call("DeskService/EndConsultation", { requestId: newId(), conversationId, user: me().name });
+    await endConsultation(conversationId, me().name);
     toast(t("consultationEnded"));
-    inbox.reload();
+    void refreshInbox();
     onLeave();
   }
   const item = consultation ?? mention;

@@ -5,9 +5,10 @@ import { hasRole } from "../app/session.js";
 import { Empty, ErrorBanner, errorText, whenLoaded } from "../components/states.js";
 import { plain } from "../components/text.js";
 import { Transcript } from "../components/transcript.js";
+import { inbox } from "../desk/inbox.js";
 import { connection } from "../lib/connection.js";
 import { duration } from "../lib/format.js";
-import { html, useMemo } from "../lib/preact.js";
+import { html, useEffect, useMemo } from "../lib/preact.js";
 import { Actions } from "./actions.js";
 import { Composer } from "./composer.js";
 import { Details } from "./details.js";
@@ -52,6 +53,9 @@ function Panes({ reading, error, onChange }) {
 /** @param {{id: string}} props */
 function Observed({ id }) {
   const query = useTranscript(id);
+  // An invitation gives access to a conversation that was refused before.
+  const invitedMs = inbox.value.find(({ conversationId }) => conversationId === id)?.wallMs;
+  useEffect(() => void (invitedMs && query.error && query.reload()), [invitedMs]);
   if (query.error?.reason === "CONVERSATION_NOT_FOUND" || query.error?.reason === "FIELD_INVALID") {
     const text = query.error.reason === "FIELD_INVALID" ? t("idFormat") : errorText(query.error);
     return html`<${Empty} icon="search" tone="neutral" title=${t("notAvailable")} text=${text} />`;

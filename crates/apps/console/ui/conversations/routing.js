@@ -21,7 +21,7 @@ const OUTCOME_TONES = { accepted: "ok", declined: "warn", expired: "warn" };
 
 /** @param {Props & {conversation: api.ConversationSummary}} props */
 function Overview({ explanation, conversation, nameOf }) {
-  const { causes, queueDepth, nextOverflowInMs, eligible, loggedIn } = explanation;
+  const { causes, queueDepth, nextOverflowInMs, eligible, loggedIn, cell, cells } = explanation;
   const { queue, site, position, waitEstimate } = conversation;
   const isQueued = conversation.state === "CONVERSATION_STATE_QUEUED";
   return html`<${Section} title=${t(causes.length > 0 ? "whyWaiting" : "status")} aside=${html`<${StateBadge} conversation=${conversation} />`}>
@@ -36,6 +36,7 @@ function Overview({ explanation, conversation, nameOf }) {
         <dt>${t("estimatedWait")}</dt><dd>${duration(waitEstimate?.p50Ms)}</dd>
         <dt>${t("signedIn")}</dt><dd>${t("countOf", { part: loggedIn, whole: eligible })}</dd>`}
     </dl>
+    ${cells.some(({ staffed }) => staffed) && html`<p class="sm soft">${t("onlyThisCell", { cell })}</p>`}
     ${Number(nextOverflowInMs) > 0 && html`<p class="row top sm soft">${icon("route")}${t("nextOverflow", { time: stopwatch(nextOverflowInMs) })}</p>`}
   <//>`;
 }

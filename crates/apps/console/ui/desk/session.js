@@ -39,7 +39,7 @@ const siteKey = () => `desk.${me().name}/site`;
 const identity = () => ({ agent: me().agent, session: session.peek() });
 
 /** Translates a refusal's message, if it is one that agents commonly meet. @param {unknown} error */
-function explained(error) {
+export function explained(error) {
   if (!(error instanceof ApiError)) throw error;
   const reason = EXPLAINED.find((known) => known === error.reason);
   if (reason) error.message = t(reason, { remaining: duration(Number(error.metadata.remainingMs ?? 0) + 999, "long") });
