@@ -1,5 +1,94 @@
-import { html } from "../lib/preact.js";
+// The settings screen: a list of sections, each with its own URL.
+
+import { t as app } from "../app/messages.js";
+import { route } from "../app/router.js";
+import { hasRole } from "../app/session.js";
+import { icon } from "../components/icon.js";
+import { t as common } from "../components/messages.js";
+import { Empty } from "../components/states.js";
+import { html, useLayoutEffect, useRef } from "../lib/preact.js";
+import { ApiKeys } from "./api-keys.js";
+import { Audit } from "./audit.js";
+import { CannedReplies } from "./canned-replies.js";
+import { DeskLists } from "./desk-lists.js";
+import { GetStarted } from "./get-started.js";
+import { CurrentDialog, showDialog } from "./kit/dialogs.js";
+import { Page } from "./kit/page.js";
+import { t } from "./messages.js";
+import { Preferences } from "./preferences.js";
+import { Editor } from "./routing/editor.js";
+import { Entries } from "./routing/entries.js";
+import { History } from "./routing/history.js";
+import { t as routing } from "./routing/messages.js";
+import { SCHEMAS } from "./routing/schemas.js";
+import { Users } from "./users.js";
+import { Webhooks } from "./webhooks.js";
+import { Widgets } from "./widgets.js";
+
+/**
+ * @typedef {object} Section
+ * @property {string} name The second segment of its path. The third one goes to `View` as `record`.
+ * @property {string} title
+ * @property {import("../components/icon.js").IconName} icon
+ * @property {Function} View
+ * @property {import("./routing/schemas.js").Schema} [schema]
+ */
+
+/** @returns {{title?: string, isPersonal?: boolean, sections: Section[]}[]} */
+function sectionGroups() {
+  const entries = Object.entries(SCHEMAS).map(([name, schema]) => ({ name, title: routing(schema.texts[0]), icon: schema.icon, View: Entries, schema }));
+  return [
+    { sections: [{ name: "start", title: t("getStarted"), icon: "zap", View: GetStarted }] },
+    { title: t("personal"), isPersonal: true, sections: [
+      { name: "preferences", title: app("preferences"), icon: "sliders-horizontal", View: Preferences },
+      { name: "replies", title: t("cannedReplies"), icon: "file-text", View: CannedReplies },
+    ] },
+    { title: routing("routing"), sections: [
+      ...entries,
+      { name: "editor", title: routing("editor"), icon: "code", View: Editor },
+      { name: "history", title: routing("history"), icon: "history", View: History },
+    ] },
+    { title: t("workspace"), sections: [
+      { name: "widget", title: t("widget"), icon: "message-circle", View: Widgets },
+      { name: "desk", title: t("deskLists"), icon: "list", View: DeskLists },
+    ] },
+    { title: t("access"), sections: [
+      { name: "users", title: t("users"), icon: "users", View: Users },
+      { name: "keys", title: t("apiKeys"), icon: "key-round", View: ApiKeys },
+      { name: "webhooks", title: t("webhooks"), icon: "webhook", View: Webhooks },
+      { name: "audit", title: t("audit"), icon: "scroll-text", View: Audit },
+    ] },
+  ];
+}
 
 export function Screen() {
-  return html`<main class="page" />`;
+  const main = useRef(/** @type {HTMLElement | null} */ (null));
+  const all = sectionGroups();
+  const groups = all.filter((group) => group.isPersonal || hasRole("ROLE_ADMIN"));
+  const allowed = groups.flatMap((group) => group.sections);
+  const [, name, record] = route.value.segments;
+  const section = all.flatMap((group) => group.sections).find((other) => other.name === name) ?? /** @type {Section} */ (allowed[0]);
+  const place = `${section.name}/${record}/${route.value.query.has("new")}`;
+  useLayoutEffect(() => {
+    // The link or the dialog that led here may be gone, and the focus with it.
+    if (!document.activeElement?.closest("nav")) main.current?.querySelector("h1")?.focus();
+    return () => showDialog();
+  }, [place]);
+  return html`<main ref=${main} class="settings">
+    <nav class="sections" aria-label=${app("settings")}>
+      <p class="bar">${app("settings")}</p>
+      <div class="scroll">${groups.map(({ title, sections }) => html`
+        ${title && html`<p class="group">${title}</p>`}
+        <ul aria-label=${title}>${sections.map((item) => html`<li key=${item.name}>
+          <a href="/settings/${item.name}" aria-current=${item === section ? "page" : undefined}>${icon(item.icon)}${item.title}</a>
+        </li>`)}</ul>`)}
+      </div>
+    </nav>
+    ${allowed.includes(section)
+      ? html`<${section.View} key=${place} record=${record} schema=${section.schema} path="/settings/${section.name}" />`
+      : html`<${Page} title=${section.title}>
+          <${Empty} icon="lock" tone="neutral" title=${common("notPermitted")} text=${app("needsRole", { role: app("ROLE_ADMIN") })} />
+        <//>`}
+    <${CurrentDialog} />
+  </main>`;
 }

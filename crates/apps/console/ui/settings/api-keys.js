@@ -1,0 +1,71 @@
+// The API keys with which programs authenticate.
+
+import { whenLoaded } from "../components/states.js";
+import { ApiError } from "../lib/connect.js";
+import { connection, newId } from "../lib/connection.js";
+import { dateTime, duration } from "../lib/format.js";
+import { useQuery } from "../lib/hooks.js";
+import { html } from "../lib/preact.js";
+import { confirmAction, showForm, showSecret } from "./kit/dialogs.js";
+import { field, named } from "./kit/draft.js";
+import { allPages, badge, list } from "./kit/list.js";
+import { AddButton, Page } from "./kit/page.js";
+import { t } from "./messages.js";
+
+const SCOPES = [
+  "agents:write", "audit:read", "cluster:read", "cluster:write", "conversations:write",
+  "events:read", "supervisor:read", "supervisor:write", "webhooks:read", "webhooks:write",
+];
+const DAY_MS = 86_400_000;
+
+/** @param {() => void} reload */
+function createKey(reload) {
+  /** @type {import("./kit/draft.js").Option[]} */
+  const lifetimes = [7, 30, 90, 365].map((days) => [String(days * DAY_MS), duration(days * DAY_MS, "long")]);
+  showForm({
+    title: t("createKey"),
+    submitLabel: t("create"),
+    initial: { name: "", scopes: [], ttlMs: 90 * DAY_MS },
+    fields: [
+      field("name", t("name"), { attributes: { required: true } }),
+      field("scopes", t("scopes"), { kind: "checks", options: named(SCOPES) }),
+      field("ttlMs", t("validFor"), { kind: "number", options: [...lifetimes, ["0", t("noExpiry")]] }),
+    ],
+    async submit(values) {
+      if (values.scopes.length === 0) throw new ApiError({ message: t("scopeRequired") });
+      const { key } = await connection.call("ApiKeyService/CreateApiKey", { requestId: newId(), ...values });
+      showSecret(t("newKey"), key);
+      reload();
+    },
+  });
+}
+
+/** @param {auth.ApiKey} key */
+function expiry({ expiresWallMs }) {
+  if (expiresWallMs === "0") return t("noExpiry");
+  return Number(expiresWallMs) < connection.now() ? badge(t("expired"), "warn") : dateTime(expiresWallMs, { year: "numeric" });
+}
+
+export function ApiKeys() {
+  const query = useQuery(() => allPages((pageToken) => connection.call("ApiKeyService/ListApiKeys", { pageToken })), []);
+  /** @param {auth.ApiKey} key */
+  const revoke = ({ name }) => confirmAction(t("revokeQuestion", { name }), t("revokeText"), t("revoke"), () =>
+    connection.call("ApiKeyService/RevokeApiKey", { requestId: newId(), name }).then(query.reload));
+  const add = html`<${AddButton} label=${t("createKey")} onClick=${() => createKey(query.reload)} />`;
+  return html`<${Page} title=${t("apiKeys")} text=${t("apiKeysText")} actions=${add}>
+    ${whenLoaded(query, (pages) => list({
+      label: t("apiKeys"),
+      rows: pages.flatMap((page) => page.keys),
+      name: (key) => key.name,
+      columns: [
+        [t("name"), (key) => key.name],
+        [t("scopes"), (key) => key.scopes.join(", ")],
+        [t("createdBy"), (key) => key.createdBy],
+        [t("created"), (key) => dateTime(key.createdWallMs, { year: "numeric" })],
+        [t("expires"), expiry],
+      ],
+      actions: (key) => [{ label: t("revoke"), icon: "trash-2", onSelect: () => revoke(key) }],
+      empty: { icon: "key-round", title: t("nothingYet"), text: t("noKeysText") },
+    }))}
+  <//>`;
+}

@@ -1,0 +1,96 @@
+// The audit log. Its filters are in the URL.
+
+import { route, setQuery } from "../app/router.js";
+import { formValues } from "../components/dialog.js";
+import { Field } from "../components/field.js";
+import { icon } from "../components/icon.js";
+import { t as common } from "../components/messages.js";
+import { ErrorBanner, PartialBanner, whenLoaded } from "../components/states.js";
+import { toast } from "../components/toast.js";
+import { connection } from "../lib/connection.js";
+import { dateTime } from "../lib/format.js";
+import { useAction } from "../lib/hooks.js";
+import { html, useState } from "../lib/preact.js";
+import { allPages, badge, list, usePages } from "./kit/list.js";
+import { Page } from "./kit/page.js";
+import { t } from "./messages.js";
+
+/** @typedef {Input<audit.ListAuditEntriesRequest>} Filter */
+
+const PAGE_SIZE = 50;
+
+/** Converts the URL's parameters to a request. The dates are inclusive, in the browser's time zone. @param {URLSearchParams} query @returns {Filter} */
+function filterOf(query) {
+  const get = (/** @type {string} */ name) => query.get(name)?.trim() ?? "";
+  const wallMs = (/** @type {string} */ local) => Math.max(0, new Date(local).getTime() || 0);
+  // The log names users as `user:NAME`.
+  const principal = get("principal").replace(/^[^:]+$/, "user:$&");
+  const [fromMs, toMs] = [wallMs(`${get("from")}T00:00`), wallMs(`${get("to")}T24:00`)];
+  return { principal, action: get("action"), target: get("target"), outcome: get("outcome"), fromMs, toMs };
+}
+
+/** Downloads every matching entry as JSON lines. @param {Filter} filter */
+async function exportEntries(filter) {
+  const pages = await allPages((pageToken) => connection.call("AuditService/ListAuditEntries", { ...filter, pageSize: 1_000, pageToken }));
+  const lines = pages.flatMap((page) => page.entries).map((entry) => `${JSON.stringify(entry)}\n`);
+  const href = URL.createObjectURL(new Blob(lines, { type: "application/jsonl" }));
+  Object.assign(document.createElement("a"), { href, download: "audit.jsonl" }).click();
+  setTimeout(() => URL.revokeObjectURL(href), 60_000);
+  const missing = new Set(pages.flatMap((page) => page.missingGroups));
+  if (missing.size > 0) toast(common("partial", { cells: [...missing].join(", ") }), "bad");
+}
+
+/** @param {{onSubmit: (values: Record<string, string>) => void}} props */
+function Filters({ onSubmit }) {
+  const { query } = route.value;
+  /** @param {string} name @param {string} label @param {object} [attributes] */
+  const input = (name, label, attributes) => html`<${Field} name=${name} label=${label} defaultValue=${query.get(name) ?? ""} ...${attributes} />`;
+  const outcomes = [["", t("any")], ["OK", t("succeeded")], ["REFUSED", t("refused")]];
+  return html`<form class="filters" onSubmit=${(/** @type {SubmitEvent} */ event) => (event.preventDefault(), onSubmit(formValues(event)))}>
+    ${input("principal", t("actor"), { placeholder: "mia, key:crm" })}${input("action", t("action"), { placeholder: "SignIn" })}
+    ${input("target", t("target"))}
+    <${Field} as="select" name="outcome" label=${t("outcome")}>
+      ${outcomes.map(([value, label]) => html`<option value=${value} defaultSelected=${value === query.get("outcome")}>${label}</option>`)}
+    <//>
+    ${input("from", t("from"), { type: "date" })}${input("to", t("to"), { type: "date" })}
+    <button class="btn">${icon("list-filter")}${t("filter")}</button>
+  </form>`;
+}
+
+/** @param {{filter: Filter}} props */
+function Entries({ filter }) {
+  const { query, footer } = usePages(
+    (pageToken, signal) => connection.call("AuditService/ListAuditEntries", { ...filter, pageSize: PAGE_SIZE, pageToken }, { signal }),
+    (page) => page.entries,
+  );
+  return whenLoaded(query, ({ entries, missingGroups }) => html`<${PartialBanner} cells=${missingGroups} />${list({
+    label: t("audit"),
+    rows: entries,
+    name: (entry) => entry.id,
+    columns: [
+      [t("time"), (entry) => html`<time>${dateTime(entry.wallMs, { second: "2-digit", timeZoneName: "short" })}</time>`],
+      [t("actor"), (entry) => entry.principal],
+      [t("action"), (entry) => entry.action],
+      [t("target"), (entry) => entry.target],
+      [t("outcome"), (entry) => badge(entry.outcome, entry.outcome === "OK" ? "ok" : "bad")],
+      [t("details"), (entry) => entry.details.map(({ name, value }) => `${name}: ${value}`).join(", ")],
+      [t("address"), (entry) => entry.address],
+    ],
+    empty: { icon: "scroll-text", title: t("noMatches") },
+    footer,
+  })}`);
+}
+
+export function Audit() {
+  const filter = filterOf(route.value.query);
+  const download = useAction();
+  // Submitting the same filter again refreshes the list.
+  const [round, setRound] = useState(0);
+  const actions = html`<button type="button" class="btn" aria-busy=${download.busy} onClick=${() => download.run(() => exportEntries(filter))}>
+    ${icon("download")}${t("export")}</button>`;
+  return html`<${Page} title=${t("audit")} actions=${actions}>
+    <${ErrorBanner} error=${download.error} />
+    <${Filters} onSubmit=${(/** @type {Record<string, string>} */ values) => (setQuery(values), setRound(round + 1))} />
+    <${Entries} key=${JSON.stringify([filter, round])} filter=${filter} />
+  <//>`;
+}

@@ -1,0 +1,108 @@
+// The user's own preferences, password and second factor.
+
+import { t as app } from "../app/messages.js";
+import { preferences } from "../app/preferences.js";
+import { Checkbox, Field } from "../components/field.js";
+import { icon } from "../components/icon.js";
+import { toast } from "../components/toast.js";
+import { connection, newId } from "../lib/connection.js";
+import { LANGUAGES } from "../lib/i18n.js";
+import { html, useState } from "../lib/preact.js";
+import { Copyable, showForm } from "./kit/dialogs.js";
+import { field } from "./kit/draft.js";
+import { badge } from "./kit/list.js";
+import { Page, Panel } from "./kit/page.js";
+import { t } from "./messages.js";
+
+/** @param {string} path */
+export function newPasswordField(path, label = t("newPassword")) {
+  return field(path, label, { hint: app("passwordHint"), attributes: { type: "password", required: true, minlength: 8, autocomplete: "new-password" } });
+}
+
+/** @param {string} path */
+function currentPasswordField(path) {
+  return field(path, t("currentPassword"), { attributes: { type: "password", required: true, autocomplete: "current-password" } });
+}
+
+function changePassword() {
+  showForm({
+    title: t("changePassword"),
+    description: t("changePasswordText"),
+    initial: {},
+    fields: [currentPasswordField("currentPassword"), newPasswordField("newPassword")],
+    async submit(values) {
+      await connection.call("UserService/ChangePassword", { requestId: newId(), ...values });
+      toast(t("passwordChanged"));
+    },
+  });
+}
+
+/** @param {auth.EnrollTotpResponse} enrollment */
+function confirmSecondFactor({ secret, uri }) {
+  showForm({
+    title: t("setUpTotp"),
+    description: t("totpText"),
+    submitLabel: t("turnOn"),
+    intro: html`<${Copyable} label=${t("totpSecret")} text=${secret} /><p><a class="link" href=${uri}>${t("openAuthenticator")}</a></p>`,
+    initial: {},
+    fields: [field("code", app("code"), { attributes: { required: true, inputmode: "numeric", autocomplete: "one-time-code" } })],
+    async submit(values) {
+      await connection.call("UserService/ConfirmTotp", { requestId: newId(), ...values });
+      toast(t("totpOn"));
+    },
+  });
+}
+
+function enrollSecondFactor() {
+  showForm({
+    title: t("setUpTotp"),
+    submitLabel: t("next"),
+    initial: {},
+    fields: [currentPasswordField("password")],
+    submit: (values) => connection.call("UserService/EnrollTotp", { requestId: newId(), ...values }).then(confirmSecondFactor),
+  });
+}
+
+/** @param {{label: string, setting: import("../lib/preact.js").Signal<string>, options: [string, string][]}} props */
+function Choice({ label, setting, options }) {
+  return html`<${Field} as="select" label=${label} value=${setting.value}
+    onChange=${(/** @type {{currentTarget: HTMLSelectElement}} */ event) => (setting.value = event.currentTarget.value)}>
+    ${options.map(([value, name]) => html`<option value=${value}>${name}</option>`)}
+  <//>`;
+}
+
+/** @param {{label: string, setting: import("../lib/preact.js").Signal<boolean>}} props */
+function Switch({ label, setting }) {
+  return html`<${Checkbox} label=${label} checked=${setting.value} onChange=${() => (setting.value = !setting.value)} />`;
+}
+
+function DesktopNotifications() {
+  const [permission, setPermission] = useState(window.Notification?.permission ?? "denied");
+  const request = () => Notification.requestPermission().then(setPermission);
+  return html`<div class="row full">
+    <span>${t("notifications")}</span>
+    ${permission === "granted" && badge(t("on"), "ok")}
+    ${permission === "denied" && html`<span class="muted">${t("notificationsBlocked")}</span>`}
+    ${permission === "default" && html`<button type="button" class="btn small" onClick=${request}>${icon("bell")}${t("turnOn")}</button>`}
+  </div>`;
+}
+
+export function Preferences() {
+  return html`<${Page} title=${app("preferences")}>
+    <${Panel} title=${t("appearance")} text=${t("thisBrowser")}>
+      <${Choice} label=${app("language")} setting=${preferences.language} options=${[["", t("automatic")], ...Object.entries(LANGUAGES)]} />
+      <${Choice} label=${t("theme")} setting=${preferences.theme} options=${[["", t("automatic")], ["light", t("light")], ["dark", t("dark")]]} />
+    <//>
+    <${Panel} title=${app("desk")} text=${t("thisBrowser")}>
+      <${Switch} label=${t("sound")} setting=${preferences.sound} />
+      <${Switch} label=${t("shortcuts")} setting=${preferences.shortcuts} />
+      <${DesktopNotifications} />
+    <//>
+    <${Panel} title=${t("security")} text=${t("securityText")}>
+      <div class="row full">
+        <button type="button" class="btn" onClick=${changePassword}>${icon("key-round")}${t("changePassword")}</button>
+        <button type="button" class="btn" onClick=${enrollSecondFactor}>${icon("shield-check")}${t("setUpTotp")}</button>
+      </div>
+    <//>
+  <//>`;
+}

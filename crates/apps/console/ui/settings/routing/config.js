@@ -1,0 +1,35 @@
+// Reading and editing the routing configuration.
+
+import { connection } from "../../lib/connection.js";
+import { useQuery } from "../../lib/hooks.js";
+import { valueAt } from "../kit/draft.js";
+
+/** @typedef {{version: Int64, toml: string}} Version */
+/** A version with its TOML as an object. @typedef {Version & {config: unknown}} Routing */
+
+/** Returns the active version. @returns {Promise<Routing>} */
+export async function loadRouting() {
+  const { version, toml } = await connection.call("ClusterService/GetRoutingConfig", {});
+  const { json } = await connection.call("ConfigEditorService/EditRoutingConfig", { toml });
+  return { version, toml, config: JSON.parse(json) };
+}
+
+export function useRouting() {
+  return useQuery(loadRouting, []);
+}
+
+/** Returns the sorted names in a section, such as `queue`. @param {unknown} config @param {string} section */
+export function namesIn(config, section) {
+  return Object.keys(Object(valueAt(config, [section]))).sort();
+}
+
+/** Returns the text with the changes applied, and everything else as it was. @param {string} toml @param {import("../kit/draft.js").Change[]} changes */
+export async function editToml(toml, changes) {
+  const edits = changes.map(({ path, value }) => ({ path, valueJson: JSON.stringify(value) ?? "" }));
+  return (await connection.call("ConfigEditorService/EditRoutingConfig", { toml, edits })).toml;
+}
+
+/** @param {string} toml @param {AbortSignal} [signal] */
+export function checkToml(toml, signal) {
+  return connection.call("ClusterService/CheckRoutingConfig", { toml }, { signal });
+}

@@ -1,0 +1,75 @@
+// The retained versions of the routing configuration.
+
+import { navigate } from "../../app/router.js";
+import { icon } from "../../components/icon.js";
+import { Tabs } from "../../components/menu.js";
+import { whenLoaded } from "../../components/states.js";
+import { connection } from "../../lib/connection.js";
+import { dateTime } from "../../lib/format.js";
+import { useQuery } from "../../lib/hooks.js";
+import { html, useState } from "../../lib/preact.js";
+import { badge, list } from "../kit/list.js";
+import { Page } from "../kit/page.js";
+import { Source } from "./editor.js";
+import { t } from "./messages.js";
+import { Diff, review } from "./review.js";
+
+/** @typedef {import("./config.js").Version} Version */
+
+const PATH = "/settings/history";
+
+const loadVersions = async () => (await connection.call("ClusterService/ListRoutingConfigs", {})).versions;
+/** Version 0 is the active one. @param {Int64 | number} version */
+const loadVersion = (version) => connection.call("ClusterService/GetRoutingConfig", { version });
+
+function VersionList() {
+  return html`<${Page} title=${t("history")} text=${t("historyText")}>
+    ${whenLoaded(useQuery(loadVersions, []), (rows) => list({
+      label: t("history"),
+      rows,
+      name: ({ version }) => version,
+      href: ({ version }) => `${PATH}/${version}`,
+      columns: [
+        [t("versionHeading"), ({ version }) => t("version", { version })],
+        [t("appliedAt"), (row) => html`<span class="row num">${dateTime(row.appliedWallMs)}${row === rows[0] && badge(t("active"), "ok")}</span>`],
+        [t("appliedBy"), (row) => row.appliedBy],
+        [t("changes"), (row) => row.changes.join("; ") + (row.changesOmitted > 0 ? ` (+${row.changesOmitted})` : "")],
+      ],
+      empty: { icon: "history", title: t("noVersions") },
+    }))}
+  <//>`;
+}
+
+/** @param {Version} target @param {Version} base */
+function restore(target, base) {
+  const title = t("restoreTitle", { version: target.version });
+  review({ title, base, toml: target.toml, revertTo: target.version, onRebase: (latest) => restore(target, latest), onApplied: () => navigate(PATH) });
+}
+
+/** @param {{version: Int64}} props */
+function VersionPage({ version }) {
+  const [tab, setTab] = useState("changes");
+  const query = useQuery(async () => {
+    const [shown, active, versions] = await Promise.all([loadVersion(version), loadVersion(0), loadVersions()]);
+    const older = versions.find((other) => Number(other.version) < Number(shown.version));
+    return { shown, active, previous: older && (await loadVersion(older.version)) };
+  }, [version]);
+  const { data } = query;
+  const actions = data && (data.shown.version === data.active.version
+    ? badge(t("active"), "ok")
+    : html`<button type="button" class="btn" onClick=${() => restore(data.shown, data.active)}>${icon("rotate-ccw")}${t("restore")}</button>`);
+  return html`<${Page} title=${t("version", { version })} parent=${{ href: PATH, title: t("history") }} actions=${actions}>
+    ${whenLoaded(query, ({ shown, previous }) => html`<div class="card editor">
+      ${previous && html`<${Tabs} label=${t("history")} selected=${tab} onSelect=${setTab}
+        tabs=${[{ id: "changes", label: t("changesSince", { version: previous.version }) }, { id: "text", label: t("fullText") }]} />`}
+      ${previous && tab === "changes"
+        ? html`<${Diff} before=${previous.toml} after=${shown.toml} />`
+        : html`<${Source} text=${shown.toml} label=${t("fullText")} />`}
+    </div>`)}
+  <//>`;
+}
+
+/** @param {{record?: string}} props */
+export function History({ record }) {
+  return record ? html`<${VersionPage} version=${record} />` : html`<${VersionList} />`;
+}
