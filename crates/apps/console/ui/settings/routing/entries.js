@@ -65,8 +65,8 @@ function EntryForm({ schema, path, name, initial }) {
   const entry = existing ?? schema.blank;
   const groups = schema.groups(base.config, entry);
   const fields = groups.flatMap((group) => group.fields);
-  // A new entry's ID is not a key inside the entry, so it is a field that writes nothing.
-  const id = field("#id", t("id"), { hint: t("idHint"), attributes: { required: true, maxlength: 128, pattern: ".*\\S.*" }, write: () => [] });
+  // A new entry's ID is not a key inside the entry, so its field is not among those that produce changes.
+  const id = field("#id", t("id"), { hint: t("idHint"), attributes: { required: true, maxlength: 128, pattern: ".*\\S.*" } });
   const draft = useDraft(entry, fields);
   if (name === undefined) groups[0]?.fields.unshift(id);
   else if (existing === undefined && draft.changes.length === 0) {

@@ -1,0 +1,323 @@
+// The settings screen, against a development cluster.
+
+import { createHmac } from "node:crypto";
+import { readFile } from "node:fs/promises";
+
+import { diffRows, merge } from "../../crates/apps/console/ui/settings/routing/diff.js";
+import { apiClient, extendRoutingConfig } from "./support/cluster.js";
+import { HOSTILE, PASSWORD, expect, expectAccessible, newId, signIn, test } from "./support/fixtures.js";
+
+const PIXEL = "iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR42mP8z8BQDwAEhQGAhKmMIQAAAABJRU5ErkJggg==";
+
+const button = (scope, name) => scope.getByRole("button", { name, exact: true });
+const input = (scope, label) => scope.getByLabel(label, { exact: true });
+const open = (page, name) => page.getByRole("navigation", { name: "Settings" }).getByRole("link", { name, exact: true }).click();
+
+async function rowAction(page, row, action) {
+  await page.getByRole("button", { name: `Actions for ${row}` }).click();
+  await page.getByRole("menuitem", { name: action }).click();
+}
+
+/** Submits the open dialog, and waits for it to close. */
+async function submit(page, name) {
+  await button(page.getByRole("dialog"), name).click();
+  await expect(page.getByRole("dialog")).toBeHidden();
+}
+
+async function activeRouting({ api }) {
+  const { version, toml } = await api("ClusterService/GetRoutingConfig");
+  return { version, toml, config: JSON.parse((await api("ConfigEditorService/EditRoutingConfig", { toml })).json) };
+}
+
+/** Changes one key as another admin would. */
+async function changeElsewhere({ api }, path, value) {
+  const { version, toml } = await api("ClusterService/GetRoutingConfig");
+  const edited = await api("ConfigEditorService/EditRoutingConfig", { toml, edits: [{ path, valueJson: JSON.stringify(value) }] });
+  const { errors } = await api("ClusterService/ApplyRoutingConfig", { requestId: newId(), toml: edited.toml, expectedVersion: version });
+  expect(errors).toEqual([]);
+}
+
+async function expectNoOverflow(page) {
+  expect(await page.locator(".content").evaluate((content) => content.scrollWidth - content.clientWidth)).toBe(0);
+}
+
+/** Returns the current RFC 6238 code for a Base32 secret. */
+function totp(secret) {
+  const bits = [...secret].map((letter) => "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567".indexOf(letter).toString(2).padStart(5, "0")).join("");
+  const counter = Buffer.alloc(8);
+  counter.writeBigUInt64BE(BigInt(Math.floor(Date.now() / 30_000)));
+  const hash = createHmac("sha1", Buffer.from(bits.match(/.{8}/g).map((byte) => parseInt(byte, 2)))).update(counter).digest();
+  return String((hash.readUInt32BE(hash.at(-1) & 15) & 0x7fffffff) % 1e6).padStart(6, "0");
+}
+
+test("line diffs are minimal, and merges keep both edits or mark the conflict", () => {
+  const text = (letters) => [...letters].map((letter) => `${letter}\n`).join("");
+  const labels = { mine: "mine", theirs: "theirs" };
+  const common = (a, b) => (!a || !b ? 0 : a[0] === b[0] ? 1 + common(a.slice(1), b.slice(1)) : Math.max(common(a.slice(1), b), common(a, b.slice(1))));
+  const words = Array.from({ length: 100 }, (_, number) => number.toString(3).slice(1));
+  const wrong = words.flatMap((a) => words.map((b) => [a, b])).filter(([a, b]) => {
+    const edits = diffRows(text(a), text(b)).filter(({ kind }) => kind === "added" || kind === "removed");
+    const merges = [merge(text(a), text(b), text(a), labels), merge(text(a), text(a), text(b), labels)];
+    return edits.length !== a.length + b.length - 2 * common(a, b) || merges.some((merged) => merged !== text(b));
+  });
+  expect(wrong).toEqual([]);
+  expect(merge(text("abcde"), text("Xbcde"), text("abcdYZ"), labels)).toBe(text("XbcdYZ"));
+  expect(merge(text("abc"), text("aXc"), text("aYc"), labels)).toBe("a\n<<<<<<< mine\nX\n=======\nY\n>>>>>>> theirs\nc\n");
+});
+
+test("a form changes only its own keys, and a concurrent edit is a conflict", async ({ page, cluster }) => {
+  const queue = `vip-${newId().slice(0, 6)}`;
+  await extendRoutingConfig(cluster.api, `[queue.${queue}]\nwaiting_max = 50\nboost_max = "2m"\n`);
+  await signIn(page, cluster.url, "admin", "/settings/queues");
+  await expect(page.getByRole("link", { name: queue })).toBeVisible();
+  await expectAccessible(page, "settings-queues");
+  await page.getByRole("link", { name: queue }).click();
+  await input(page, "Most customers waiting").fill("75");
+  await input(page, "Greeting").fill(HOSTILE);
+  await page.getByRole("region", { name: "Required skills" }).getByLabel("travel").selectOption("3");
+  await expectAccessible(page, "settings-queue");
+
+  const dialog = page.getByRole("dialog");
+  await button(page, "Review changes").click();
+  await expect(dialog.getByRole("alert")).toContainText("This cannot be applied");
+  await expect(button(dialog, "Apply")).toBeDisabled();
+  await button(dialog, "Cancel").click();
+  await input(page, "Open to all agents after").fill("5m");
+  await button(page, "Review changes").click();
+  await expect(button(dialog, "Apply")).toBeEnabled();
+  await expect(dialog.getByRole("deletion").filter({ hasText: "waiting_max = 50" })).toBeVisible();
+  await expect(dialog.getByRole("insertion").filter({ hasText: "waiting_max = 75" })).toBeVisible();
+  await expectAccessible(page, "settings-review");
+
+  await changeElsewhere(cluster, ["queue", queue, "strategy"], "round-robin");
+  await button(dialog, "Apply").click();
+  await expect(dialog).toContainText("Another person changed the configuration");
+  await expect(dialog.getByRole("insertion")).toHaveText('strategy = "round-robin"');
+  expect((await activeRouting(cluster)).config.queue[queue].waiting_max).toBe(50);
+  await submit(page, "Continue from their version");
+  await expect(input(page, "Most customers waiting")).toHaveValue("75");
+  await expect(input(page, "Agent selection")).toHaveValue("round-robin");
+  await button(page, "Review changes").click();
+  await submit(page, "Apply");
+  expect((await activeRouting(cluster)).config.queue[queue]).toMatchObject({
+    waiting_max: 75, boost_max: "2m", strategy: "round-robin", skills: { travel: 3 }, texts: { greeting: HOSTILE }, overflow: [{ after: "5m" }],
+  });
+
+  const additions = [
+    ["Skills", "Add a skill", "skill", { Description: HOSTILE + "x".repeat(100) }, {}],
+    ["Opening hours", "Add opening hours", "hours", { "Open times": "mon-fri 08:00-17:00\nsat closed" }, { "Time zone": "Asia/Tokyo" }],
+    ["Agents", "Add an agent", "agent", { "Name that customers see": HOSTILE }, { Site: "fra", travel: "5" }],
+    ["Channel accounts", "Add a channel account", "channel_account", {}, { Channel: "web", Site: "fra", Queue: queue }],
+  ];
+  for (const [section, add, , texts, choices] of additions) {
+    await open(page, section);
+    await button(page, add).click();
+    for (const [label, value] of Object.entries({ ID: queue, ...texts })) await input(page, label).fill(value);
+    for (const [label, value] of Object.entries(choices)) await input(page, label).selectOption(value);
+    await button(page, "Review changes").click();
+    await submit(page, "Apply");
+    await expect(page.getByRole("link", { name: queue })).toBeVisible();
+    await expectNoOverflow(page);
+  }
+  const { config } = await activeRouting(cluster);
+  expect(additions.map(([, , section]) => config[section][queue])).toMatchObject([
+    expect.stringContaining(HOSTILE), { time_zone: "Asia/Tokyo" }, { name: HOSTILE, skills: { travel: 5 } }, { site: "fra", queue },
+  ]);
+  await rowAction(page, queue, "Remove");
+  await submit(page, "Apply");
+  await expect(page.getByRole("link", { name: queue })).toBeHidden();
+  expect((await activeRouting(cluster)).config.channel_account[queue]).toBeUndefined();
+});
+
+test("the text editor locates errors, keeps unsaved text and merges, and history restores", async ({ page, cluster }) => {
+  const queue = `text-${newId().slice(0, 6)}`;
+  const before = await activeRouting(cluster);
+  await signIn(page, cluster.url, "admin", "/settings/editor");
+  const editor = page.getByRole("textbox", { name: "Text editor" });
+  const invalid = `${before.toml}\n[queue.${queue}]\nwaiting_mx = 5\n`;
+  await editor.fill(invalid);
+  await page.reload();
+  await expect(editor).toHaveValue(invalid);
+  await button(page, `Line ${invalid.split("\n").length - 1}, column 1`).click();
+  await expect(editor).toBeFocused();
+  expect(await editor.evaluate((area) => area.value.slice(area.selectionStart))).toBe("waiting_mx = 5\n");
+  await expectAccessible(page, "settings-editor");
+
+  await editor.fill(invalid.replace("waiting_mx", "waiting_max"));
+  await changeElsewhere(cluster, ["site", "iad", "name"], "Ashburn");
+  await button(page, "Review changes").click();
+  await submit(page, "Continue from their version");
+  await button(page, "Review changes").click();
+  await submit(page, "Apply");
+  await expect(button(page, "Review changes")).toBeDisabled();
+  const after = await activeRouting(cluster);
+  expect([after.config.site.iad.name, after.config.queue[queue].waiting_max]).toEqual(["Ashburn", 5]);
+
+  await open(page, "History");
+  await page.getByRole("link", { name: `Version ${after.version}`, exact: true }).click();
+  await expect(page.getByRole("insertion").filter({ hasText: `[queue.${queue}]` })).toBeVisible();
+  await expectAccessible(page, "settings-version");
+  await open(page, "History");
+  await page.getByRole("link", { name: `Version ${before.version}`, exact: true }).click();
+  await button(page, "Restore this version").click();
+  await submit(page, "Apply");
+  expect((await activeRouting(cluster)).toml).toBe(before.toml);
+});
+
+test("comments survive the text editor and a form", async ({ page, cluster }) => {
+  const queue = `notes-${newId().slice(0, 6)}`;
+  const { toml } = await activeRouting(cluster);
+  const withLimit = (limit) => `${toml}\n# Ask Mia before you change this.\n[queue.${queue}]\nwaiting_max = ${limit} # per contract\n`;
+  await signIn(page, cluster.url, "admin", "/settings/editor");
+  await page.getByRole("textbox", { name: "Text editor" }).fill(withLimit(5));
+  await button(page, "Review changes").click();
+  await submit(page, "Apply");
+  await page.goto(`${cluster.url}/settings/queues/${queue}`);
+  await input(page, "Most customers waiting").fill("6");
+  await button(page, "Review changes").click();
+  await submit(page, "Apply");
+  expect((await activeRouting(cluster)).toml).toBe(withLimit(6));
+});
+
+test("an admin manages users, keys and webhooks, and finds it in the audit log", async ({ page, cluster }) => {
+  const name = `kim-${newId().slice(0, 6)}`;
+  const dialog = page.getByRole("dialog");
+  const signInAs = (password) => apiClient(cluster.url)("AuthService/SignIn", { name, password });
+  await signIn(page, cluster.url, "admin", "/settings/users");
+  await button(page, "Add a user").click();
+  for (const [label, value] of [["User name", name], ["Full name", HOSTILE], ["Password", PASSWORD]]) await input(dialog, label).fill(value);
+  await input(dialog, "Role").selectOption("Supervisor");
+  await input(dialog, "fra").check();
+  await expectAccessible(page, "settings-add-user");
+  await submit(page, "Add");
+  expect((await signInAs(PASSWORD)).principal).toMatchObject({ role: "ROLE_SUPERVISOR", sites: ["fra"] });
+  await rowAction(page, name, "Change role and agent");
+  await input(dialog, "Role").selectOption("Agent");
+  await submit(page, "Save");
+  await rowAction(page, name, "Reset password");
+  await input(dialog, "New password").fill(" another password ");
+  await submit(page, "Save");
+  expect((await signInAs(" another password ")).principal).toMatchObject({ role: "ROLE_AGENT", sites: [] });
+  await rowAction(page, name, "Disable");
+  await submit(page, "Disable");
+  await expect(page.getByRole("row", { name })).toContainText("Disabled");
+  await expectAccessible(page, "settings-users");
+  await rowAction(page, name, "Enable");
+  await expect(page.getByRole("row", { name })).toContainText("Active");
+
+  await open(page, "API keys");
+  await button(page, "Create a key").click();
+  await input(dialog, "Name").fill(name);
+  await input(dialog, "cluster:read").check();
+  await button(dialog, "Create").click();
+  const asKey = apiClient(cluster.url, await dialog.getByRole("code").textContent());
+  await button(dialog, "Copy").click();
+  await expect(button(dialog, "Copied")).toBeVisible();
+  await expectAccessible(page, "settings-secret");
+  await submit(page, "Close");
+  expect((await asKey("AuthService/GetIdentity")).principal.scopes).toEqual(["cluster:read"]);
+  await rowAction(page, name, "Revoke");
+  await submit(page, "Revoke");
+  await expect(asKey("AuthService/GetIdentity")).rejects.toMatchObject({ reason: "UNAUTHENTICATED" });
+
+  await open(page, "Webhooks");
+  await button(page, "Add a webhook").click();
+  await input(dialog, "URL").fill("http://127.0.0.1:9/events");
+  await input(dialog, "conversation.rated").check();
+  await button(dialog, "Add").click();
+  await expect(dialog.getByRole("code")).toContainText("whsec_");
+  await submit(page, "Close");
+  await rowAction(page, "http://127.0.0.1:9", "Send a test event");
+  await expect(page.getByText("The test event was not delivered")).toBeVisible();
+  await rowAction(page, "http://127.0.0.1:9", "Failed deliveries");
+  await expect(page.getByText("No failed deliveries")).toBeVisible();
+  await page.goBack();
+  await rowAction(page, "http://127.0.0.1:9", "Remove");
+  await submit(page, "Remove");
+  expect(JSON.stringify(await cluster.api("WebhookService/ListWebhooks"))).not.toContain("127.0.0.1:9");
+
+  await open(page, "Audit log");
+  await input(page, "Action").fill("UserService");
+  await input(page, "Target").fill(name);
+  await button(page, "Filter").click();
+  await page.reload();
+  const actions = ["EnableUser", "DisableUser", "ResetPassword", "SetUserRole", "AddUser"].map((method) => `UserService.${method}`);
+  await expect(page.getByRole("cell", { name: "UserService." })).toHaveText(actions);
+  await expectAccessible(page, "settings-audit");
+  const [download] = await Promise.all([page.waitForEvent("download"), button(page, "Export as JSON lines").click()]);
+  expect((await readFile(await download.path(), "utf8")).trim().split("\n").map((line) => JSON.parse(line).action)).toEqual(actions);
+});
+
+test("an admin customizes a widget and the desk's lists", async ({ page, cluster, team }) => {
+  const { account } = team;
+  const stored = () => cluster.api("WidgetService/GetWidgetSettings", { account });
+  await signIn(page, cluster.url, "admin", "/settings/widget");
+  await page.getByRole("link", { name: account }).click();
+  await expect(page.getByRole("code")).toHaveText(`<script src="${cluster.url}/widget.js" data-account="${account}" async></script>`);
+  await input(page, "Allowed origins").fill("https://shop.example\n");
+  await input(page, "Color").fill("#0e7490");
+  await input(page, "Choose an image").setInputFiles({ name: "logo.png", mimeType: "image/png", buffer: Buffer.from(PIXEL, "base64") });
+  await expect(page.getByRole("img", { name: "Logo" })).toBeVisible();
+  await expectAccessible(page, "settings-widget");
+  await page.getByRole("region", { name: "Texts: Deutsch" }).getByLabel("Title").fill("Hilfe");
+  const settings = { enabled: true, appearance: { askEmail: true } };
+  await cluster.api("WidgetService/SetWidgetSettings", { requestId: newId(), account, revision: (await stored()).revision, settings });
+  await button(page, "Save").click();
+  await expect(page.getByRole("alert")).toContainText("Another person changed these settings");
+  await button(page, "Save").click();
+  await expect(page.getByText("No unsaved changes")).toBeVisible();
+  expect((await stored()).settings).toMatchObject({
+    allowedOrigins: ["https://shop.example"],
+    appearance: { color: "#0e7490", logo: expect.stringMatching(/^data:image/), askEmail: true, texts: { de: { title: "Hilfe" } } },
+  });
+
+  await open(page, "Desk lists");
+  const dispositions = page.getByRole("region", { name: "Dispositions" });
+  await button(dispositions, "Add").click();
+  await dispositions.getByPlaceholder("Code").last().fill(account);
+  await dispositions.getByPlaceholder("Label").last().fill("Upgraded");
+  await expectAccessible(page, "settings-desk");
+  await button(page, "Save").click();
+  await expect(page.getByText("No unsaved changes")).toBeVisible();
+  expect((await cluster.api("DeskService/GetDeskSettings")).settings.dispositions.at(-1)).toEqual({ code: account, label: "Upgraded" });
+});
+
+test("an agent has only personal settings", async ({ page, cluster, team }) => {
+  const dialog = page.getByRole("dialog");
+  await signIn(page, cluster.url, team.agent, "/settings/users");
+  await expect(page.getByText("This screen needs the role Admin.")).toBeVisible();
+  await expect(page.getByRole("navigation", { name: "Settings" }).getByRole("link")).toHaveText(["Preferences", "Canned replies"]);
+
+  await open(page, "Canned replies");
+  await button(page, "Add a reply").click();
+  await input(dialog, "Shortcut").fill("mine");
+  await input(dialog, "Text").fill(HOSTILE + "x".repeat(8_000));
+  await expect(input(dialog, "Share with all staff")).toBeHidden();
+  await submit(page, "Save");
+  await expect(page.getByRole("row", { name: "/mine" })).toContainText("<img src=x");
+  await expectNoOverflow(page);
+  await expectAccessible(page, "settings-replies");
+  await rowAction(page, "/mine", "Remove");
+  await submit(page, "Remove");
+  await expect(page.getByRole("row", { name: "/mine" })).toBeHidden();
+
+  await open(page, "Preferences");
+  await expectAccessible(page, "settings-preferences");
+  await button(page, "Change password").click();
+  await input(dialog, "Current password").fill(PASSWORD);
+  await input(dialog, "New password").fill("a new password");
+  await submit(page, "Save");
+  await button(page, "Set up a second factor").click();
+  await input(dialog, "Current password").fill("a new password");
+  await button(dialog, "Next").click();
+  await dialog.getByLabel("Code from").fill(totp(await dialog.getByRole("code").textContent()));
+  await submit(page, "Turn on");
+  const attempt = apiClient(cluster.url)("AuthService/SignIn", { name: team.agent, password: "a new password" });
+  await expect(attempt).rejects.toMatchObject({ reason: "SECOND_FACTOR_REQUIRED" });
+
+  await input(page, "Theme").selectOption("Dark");
+  await input(page, "Language").selectOption("Deutsch");
+  await page.reload();
+  await expect(page.getByRole("heading", { name: "Persönliche Einstellungen" })).toBeVisible();
+  await expect(page.locator("html")).toHaveAttribute("data-theme", "dark");
+});
