@@ -1,0 +1,87 @@
+// The panel that takes a newcomer through the demo.
+
+import { preferences } from "../app/preferences.js";
+import { icon } from "../components/icon.js";
+import { connection } from "../lib/connection.js";
+import { useQuery } from "../lib/hooks.js";
+import { LANGUAGES, language } from "../lib/i18n.js";
+import { html } from "../lib/preact.js";
+import { Drill } from "./drill.js";
+import { t } from "./messages.js";
+
+/** @typedef {import("../lib/preact.js").Children} Children */
+
+const THEMES = /** @type {const} */ ([["", "monitor", "themeSystem"], ["light", "sun", "themeLight"], ["dark", "moon", "themeDark"]]);
+
+export function openChat() {
+  /** @type {{Antiphon?: {open(): void}}} */ (window).Antiphon?.open();
+}
+
+/** Opens the console in a new tab, at a site that answers. @param {{user: string, next: string, class?: string, children: Children}} props */
+function SignInLink({ user, next, class: classes = "btn", children }) {
+  return html`<a class=${classes} href="${connection.url.value}/sign-in?demo=${user}&next=${next}" target="_blank" rel="noopener">
+    ${children}<span class="sr"> ${t("newTab")}</span>
+  </a>`;
+}
+
+/** @param {{number: number, title: string, text: string, children: Children}} props */
+function Step({ number, title, text, children }) {
+  return html`<li>
+    <span class="count" aria-hidden="true">${number}</span>
+    <div><h3>${title}</h3><p class="soft">${text}</p>${children}</div>
+  </li>`;
+}
+
+function Steps() {
+  return html`<ol class="steps">
+    <${Step} number=${1} title=${t("chatTitle")} text=${t("chatText")}>
+      <button type="button" class="btn primary" onClick=${openChat}>${icon("message-circle")}${t("chatButton")}</button>
+    <//>
+    <${Step} number=${2} title=${t("answerTitle")} text=${t("answerText")}>
+      <div class="row actions">
+        <${SignInLink} user="mia" next="/desk">${icon("headset")}${t("signInAs", { name: "Mia" })}<//>
+        <${SignInLink} user="noah" next="/desk" class="btn ghost">${t("signInAs", { name: "Noah" })}<//>
+      </div>
+    <//>
+    <${Step} number=${3} title=${t("drillTitle")} text=${t("drillText")}><${Drill} /><//>
+    <${Step} number=${4} title=${t("continueTitle")} text=${t("continueText")}>
+      <div class="row actions">
+        <${SignInLink} user="supervisor" next="/wallboard">${icon("layout-dashboard")}${t("supervisor")}<//>
+        <${SignInLink} user="admin" next="/cluster">${icon("server")}${t("admin")}<//>
+      </div>
+    <//>
+  </ol>`;
+}
+
+function NoDemo() {
+  return html`<div class="no-demo">
+    <div class="banner warn" role="status">${icon("info")}<p><strong>${t("noDemoTitle")}</strong> ${t("noDemoText")}</p></div>
+    <${SignInLink} user="admin" next="/settings" class="btn primary">${icon("settings")}${t("noDemoButton")}<//>
+  </div>`;
+}
+
+function Preferences() {
+  return html`<div class="row preferences">
+    <label class="input">${icon("languages")}
+      <select aria-label=${t("language")} value=${language.value}
+        onChange=${(/** @type {{currentTarget: HTMLSelectElement}} */ event) => (preferences.language.value = event.currentTarget.value)}>
+        ${Object.entries(LANGUAGES).map(([tag, name]) => html`<option value=${tag} lang=${tag}>${name}</option>`)}
+      </select>
+    </label>
+    <div class="segments end" role="group" aria-label=${t("theme")}>
+      ${THEMES.map(([theme, name, label]) => html`<button type="button" aria-label=${t(label)} title=${t(label)}
+        aria-pressed=${theme === preferences.theme.value} onClick=${() => (preferences.theme.value = theme)}>${icon(name, "s")}</button>`)}
+    </div>
+  </div>`;
+}
+
+/** @param {{account: string}} props */
+export function Guide({ account }) {
+  const { error } = useQuery((signal) => connection.call("WidgetService/GetWidget", { account }, { anonymous: true, signal }), []);
+  return html`<aside class="guide" data-theme="dark" aria-label=${t("guide")}>
+    <p class="row product"><img src="/assets/favicon.svg" alt="" width="28" height="28" /><b>Antiphon</b><span class="badge accent">${t("demo")}</span></p>
+    <h2>${t("guideTitle")}</h2>
+    ${error?.reason === "ACCOUNT_NOT_FOUND" ? html`<${NoDemo} />` : html`<${Steps} />`}
+    <${Preferences} />
+  </aside>`;
+}
