@@ -55,7 +55,8 @@ function Landscape() {
   </svg>`;
 }
 
-export function Company() {
+/** @param {{hasChat: boolean}} props */
+export function Company({ hasChat }) {
   return html`<main class="company">
     <div class="row masthead">
       <p class="row brand">${icon("globe")}Meridian Travel</p>
@@ -65,7 +66,7 @@ export function Company() {
       <${Landscape} />
       <h1>${t("headline")}</h1>
       <p>${t("lead")}</p>
-      <button type="button" class="btn primary" onClick=${openChat}>${t("askUs")}${icon("arrow-right")}</button>
+      ${hasChat && html`<button type="button" class="btn primary" onClick=${openChat}>${t("askUs")}${icon("arrow-right")}</button>`}
     </section>
     <h2>${t("trips")}</h2>
     <ul class="trips">${TRIPS.map((trip) => html`<${Trip} trip=${trip} />`)}</ul>

@@ -3,7 +3,6 @@
 import { preferences } from "../app/preferences.js";
 import { icon } from "../components/icon.js";
 import { connection } from "../lib/connection.js";
-import { useQuery } from "../lib/hooks.js";
 import { LANGUAGES, language } from "../lib/i18n.js";
 import { html } from "../lib/preact.js";
 import { Drill } from "./drill.js";
@@ -75,13 +74,12 @@ function Preferences() {
   </div>`;
 }
 
-/** @param {{account: string}} props */
-export function Guide({ account }) {
-  const { error } = useQuery((signal) => connection.call("WidgetService/GetWidget", { account }, { anonymous: true, signal }), []);
+/** @param {{hasChat: boolean}} props */
+export function Guide({ hasChat }) {
   return html`<aside class="guide" data-theme="dark" aria-label=${t("guide")}>
     <p class="row product"><img src="/assets/favicon.svg" alt="" width="28" height="28" /><b>Antiphon</b><span class="badge accent">${t("demo")}</span></p>
     <h2>${t("guideTitle")}</h2>
-    ${error?.reason === "ACCOUNT_NOT_FOUND" ? html`<${NoDemo} />` : html`<${Steps} />`}
+    ${hasChat ? html`<${Steps} />` : html`<${NoDemo} />`}
     <${Preferences} />
   </aside>`;
 }

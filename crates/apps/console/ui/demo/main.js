@@ -13,4 +13,8 @@ effect(() => void Object.assign(embedCode.dataset, { language: language.value, t
 // The admin token that `antiphon dev` accepts.
 connection.token = "dev";
 await connection.start();
-render(html`<${Guide} account=${embedCode.dataset.account} /><${Company} />`, /** @type {HTMLElement} */ (document.getElementById("demo")));
+const hasChat = await connection
+  .call("WidgetService/GetWidget", { account: embedCode.dataset.account }, { anonymous: true })
+  .then(() => true, (error) => error.reason !== "ACCOUNT_NOT_FOUND");
+const root = /** @type {HTMLElement} */ (document.getElementById("demo"));
+render(html`<${Guide} hasChat=${hasChat} /><${Company} hasChat=${hasChat} />`, root);

@@ -10,6 +10,8 @@ use futures::future::join3;
 use super::{VISITOR_ACCOUNT, routing};
 
 const COMPANY: &str = "Meridian Travel";
+/// The color of the company on the demo page.
+const COMPANY_COLOR: &str = "#0b6358";
 
 /// The widget's language, greeting and text outside opening hours.
 const WIDGET_TEXTS: [(&str, &str, &str); 4] = [
@@ -143,6 +145,7 @@ async fn enable_widget(admin: &Client) -> anyhow::Result<bool> {
         return Ok(false);
     }
     let mut appearance = v1::WidgetAppearance {
+        color: COMPANY_COLOR.to_owned(),
         ask_name: true,
         ..Default::default()
     };

@@ -1,0 +1,315 @@
+// The customer widget on a company's page. The agent's side is played through the API.
+
+import { createHmac } from "node:crypto";
+import { gzipSync } from "node:zlib";
+
+import { serverStream } from "../../crates/apps/console/ui/lib/connect.js";
+import { accentTokens } from "../../crates/apps/console/ui/widget/color.js";
+import { extendRoutingConfig } from "./support/cluster.js";
+import { HOSTILE, createTeam, expect, expectAccessible, newId, test } from "./support/fixtures.js";
+import { openWidget, publishHostPage, send, transcript, widgetOf } from "./support/widget.js";
+
+const texts = (widget) => transcript(widget).locator(".message-text");
+const button = (widget, name) => widget.getByRole("button", { name, exact: true });
+
+/** Logs the team's agent in as ready until `page` closes, and returns their actions. */
+async function logInAgent({ api, url }, { agent }, page) {
+  const hello = { agent, requestId: newId(), deviceId: newId(), status: { ready: true } };
+  const stop = new AbortController();
+  const responses = serverStream(url, "AgentService/AgentSession", { hello }, { token: "dev", signal: stop.signal });
+  const next = async (kind) => (await responses.next()).value[kind] ?? next(kind);
+  const { session } = await next("welcome");
+  const call = (method, request) => api(`AgentService/${method}`, { agent, session, ...request });
+  const timer = setInterval(() => call("Heartbeat").catch(() => {}), 1_000);
+  page.on("close", () => (clearInterval(timer), stop.abort()));
+  let owned;
+  return {
+    /** Accepts the next offer, and returns its conversation's ID. */
+    async accept() {
+      const { offerId, ownerEpoch } = await next("offer");
+      owned = await call("AcceptOffer", { requestId: newId(), offerId, ownerEpoch });
+      return owned.conversationId;
+    },
+    reply: (text) => call("Reply", { ...owned, requestId: newId(), text }),
+    indicate: (request) => call("SendIndicator", { conversationId: owned.conversationId, ...request }),
+  };
+}
+
+test("a customer waits, chats in two tabs, ends the chat and rates it", async ({ page, context, cluster }) => {
+  const team = await createTeam(cluster, { queueOptions: 'texts = { no_agents = "We will be with you soon." }' });
+  await team.openConversation("I was here first");
+  const appearance = { color: "#0b6358", askName: true, askEmail: true, texts: { en: { title: "Larkway Travel" } } };
+  const widget = await openWidget(page, cluster, team.account, { appearance, name: "Alex" });
+
+  await test.step("the form asks only for what is missing", async () => {
+    await expect(widget.getByText("Hello, Alex.")).toBeVisible();
+    await expect(widget.getByText("Our team is away right now")).toBeVisible();
+    await expect(widget.getByLabel("Your name")).toHaveCount(0);
+    await expect(widget.getByLabel("Email address")).toBeFocused();
+    await expectAccessible(page, "widget-home");
+    await page.keyboard.type("alex@example.com\n");
+    await expect(widget.getByRole("textbox", { name: "Message" })).toBeFocused();
+  });
+
+  await test.step("Enter does not send during composition", async () => {
+    const composer = widget.getByRole("textbox", { name: "Message" });
+    await composer.fill("ni hao");
+    await composer.dispatchEvent("keydown", { key: "Enter", isComposing: true });
+    await page.reload();
+    await button(widget, "Start a conversation").click();
+    await expect(composer).toHaveValue("ni hao");
+    await expect(texts(widget)).toHaveCount(0);
+  });
+
+  await test.step("the customer sees their place", async () => {
+    await send(widget, "Can I move my Friday flight to Saturday?");
+    await expect(texts(widget)).toHaveText(["Can I move my Friday flight to Saturday?", "We will be with you soon."]);
+    await expect(widget.getByText("Delivered")).toBeVisible();
+    await expect(widget.getByRole("status")).toHaveText("You are number 2 in line.");
+    await expectAccessible(page, "widget-waiting");
+    const [first] = (await cluster.api("SupervisorService/ListConversations", { queue: team.queue })).conversations
+      .filter((it) => it.customerDisplayName !== "Alex");
+    await cluster.api("SupervisorService/EndConversation", { conversationId: first.conversationId, requestId: newId(), reason: "Test" });
+    await expect(widget.getByRole("definition").first()).toHaveText("1");
+    expect(await widget.getByRole("status").textContent(), "announced at most every 15 s").toBe("You are number 2 in line.");
+  });
+
+  const agent = await logInAgent(cluster, team, page);
+  const conversationId = await agent.accept();
+  await test.step("the agent joins, reads and types", async () => {
+    await expect(widget.getByRole("heading", { name: "Ada Lovelace" })).toBeVisible();
+    const { details } = await cluster.api("WidgetService/GetVisitorDetails", { conversationId });
+    expect(details).toEqual({ email: "alex@example.com", timeZone: "Europe/Berlin", pageUrl: page.url() });
+    await agent.indicate({ typing: true, readSequence: 1 });
+    await expect(widget.getByText("Ada Lovelace is typing")).toBeAttached();
+    await expect(widget.getByText("Read", { exact: true })).toBeVisible();
+  });
+
+  await test.step("the launcher counts unread messages", async () => {
+    await page.keyboard.press("Escape");
+    await expect(button(widget, "Open chat")).toBeFocused();
+    await agent.reply("Done, Alex. See https://example.com/trips/42.");
+    await cluster.api("SupervisorService/Barge", { conversationId, requestId: newId(), text: "There is no change fee." });
+    await expect(button(widget, "Open chat, 2 unread messages")).toBeVisible();
+    await expect.poll(async () => (await page.locator("iframe").boundingBox()).width).toBeLessThan(100);
+    await expectAccessible(page, "widget-launcher");
+  });
+
+  const tab = await context.newPage();
+  const other = widgetOf(tab);
+  await test.step("a second tab shows the same conversation", async () => {
+    await tab.goto(page.url());
+    await button(other, "Open chat, 2 unread messages").click();
+    await expect(other.getByRole("link")).toHaveAttribute("href", "https://example.com/trips/42");
+    await expect(transcript(other).getByText("Supervisor")).toBeVisible();
+    await expect(button(widget, "Open chat")).toBeVisible();
+    await send(other, "That was quick. Thank you!");
+    await page.evaluate(() => window.Antiphon.open());
+    await expect(texts(widget).last()).toHaveText("That was quick. Thank you!");
+    await expect(widget.getByText("is typing")).toHaveCount(0);
+  });
+
+  await test.step("the customer ends the chat and rates it once", async () => {
+    await button(widget, "End chat").click();
+    await expectAccessible(page, "widget-confirm");
+    await button(widget, "Yes, end it").click();
+    await expect(other.getByRole("radiogroup")).toBeVisible();
+    await widget.getByRole("radio", { name: "Great" }).check();
+    await widget.getByLabel("Comment (optional)").fill("Fast and kind");
+    await expectAccessible(page, "widget-rating");
+    await button(widget, "Send rating").click();
+    await expect(other.getByText("Thank you for your feedback.")).toBeVisible();
+    const { conversation } = await cluster.api("ConversationService/GetTranscript", { conversationId });
+    expect(conversation).toMatchObject({ score: 5, ratingComment: "Fast and kind" });
+    await page.reload();
+    await expect(texts(widget)).toHaveCount(5);
+    await expect(widget.getByRole("radiogroup")).toHaveCount(0);
+  });
+
+  await test.step("a new chat starts in both tabs", async () => {
+    await button(widget, "Start a new chat").click();
+    await send(widget, "One more thing");
+    await expect(texts(other).first()).toHaveText("One more thing");
+  });
+});
+
+test("messages survive lost answers, a dead site and a reload, in order and once", async ({ page, cluster, team }) => {
+  const widget = await openWidget(page, cluster, team.account);
+  // The server stores the first attempt, but its answer is lost.
+  await page.route("**/*.ConversationService/Open", (route) => route.fetch().then(() => route.abort()), { times: 1 });
+  await send(widget, "one");
+  await expect(widget.getByText("Your place in line")).toBeVisible();
+
+  await test.step("with no site in reach", async () => {
+    await page.route("**/*.ConversationService/*", (route) => route.abort());
+    await page.reload();
+    await expect(widget.getByText("Reconnecting…")).toBeVisible();
+    await send(widget, "two");
+    await send(widget, "three");
+    await expect(widget.getByText("Sending", { exact: true })).toHaveCount(2);
+    await expectAccessible(page, "widget-reconnecting");
+    await page.reload();
+    await expect(texts(widget)).toHaveText(["two", "three"]);
+    await page.route(`${cluster.urls.fra}/**`, (route) => route.abort());
+    await page.unroute("**/*.ConversationService/*");
+    await expect(texts(widget)).toHaveText(["one", "two", "three"]);
+    await expect(widget.getByText("Reconnecting…")).toBeHidden();
+  });
+
+  await test.step("a failed message is retried with its request ID", async () => {
+    const ids = [];
+    page.on("request", (request) => request.url().endsWith("/Send") && request.method() === "POST" && ids.push(request.postDataJSON().requestId));
+    const fault = { status: 500, json: { code: "internal", reason: "INTERNAL" }, headers: { "access-control-allow-origin": "*" } };
+    await page.route("**/*.ConversationService/Send", (route) => route.fulfill(fault));
+    await send(widget, "four");
+    await expect(widget.getByText("Not sent", { exact: true })).toBeVisible();
+    await expectAccessible(page, "widget-failed");
+    await page.unroute("**/*.ConversationService/Send");
+    await button(widget, "Try again").click();
+    await expect(widget.getByRole("alert")).toHaveCount(0);
+    await expect(widget.getByText("Sending", { exact: true })).toHaveCount(0);
+    expect(ids.length).toBeGreaterThan(1);
+    expect(new Set(ids).size).toBe(1);
+  });
+
+  const { conversations } = await cluster.api("SupervisorService/ListConversations", { queue: team.queue });
+  expect(conversations).toHaveLength(1);
+  const { items } = await cluster.api("ConversationService/GetTranscript", { conversationId: conversations[0].conversationId });
+  expect(items.flatMap((item) => item.message?.text ?? [])).toEqual(["one", "two", "three", "four"]);
+});
+
+test("hostile text is harmless on a phone and in a web view", async ({ page, cluster, team }) => {
+  await page.setViewportSize({ width: 375, height: 667 });
+  const appearance = { color: "#ffe600", texts: { en: { title: HOSTILE, greeting: "W".repeat(500) } } };
+  const widget = await openWidget(page, cluster, team.account, { appearance, name: HOSTILE.repeat(3), language: "de" });
+  await expect.poll(() => page.locator("iframe").boundingBox()).toEqual({ x: 0, y: 0, width: 375, height: 667 });
+  await expectAccessible(page, "widget-phone-home");
+  for (const text of ["x".repeat(60_000), "你好，我想改签。", HOSTILE]) await send(widget, text);
+  await expect(widget.getByText("Zugestellt")).toHaveCount(1);
+  await expect(widget.getByText("Wird gesendet")).toHaveCount(0);
+  await expect(texts(widget).last()).toHaveText(HOSTILE.replace("\u202E", ""));
+  await expect(texts(widget).last()).toBeInViewport();
+  await expect(texts(widget).nth(1)).toHaveAttribute("lang", "zh");
+  await expect(widget.locator("a, img")).toHaveCount(0);
+  expect(await widget.locator(".thread").evaluate((thread) => thread.scrollWidth)).toBeLessThanOrEqual(375);
+  await expectAccessible(page, "widget-phone-chat");
+
+  await send(widget, "y".repeat(70_000));
+  await expect(widget.getByRole("alert")).toContainText("zu lang");
+  await expect(widget.getByRole("textbox")).toHaveValue("y".repeat(70_000));
+  await button(widget, "Minimieren").click();
+  await expect(button(widget, "Chat öffnen")).toBeFocused();
+
+  await page.goto(`${cluster.url}/widget?account=${team.account}&language=zh-TW`);
+  await expect(page.getByRole("button", { name: /開始對話|繼續對話/ })).toBeVisible();
+  await expect(page.getByRole("button", { name: /最小化|對話視窗/ })).toHaveCount(0);
+  await expectAccessible(page, "widget-web-view");
+});
+
+test("a customer never sees the previous person's conversation", async ({ page, cluster, team }) => {
+  const secret = newId();
+  await cluster.api("SecretService/SetSecret", { requestId: newId(), name: `identity-${team.account}`, value: secret });
+  function jwt(sub, key = secret) {
+    const parts = [{ alg: "HS256" }, { sub, name: sub, exp: Math.floor(Date.now() / 1000) + 600, jti: newId() }];
+    const signed = parts.map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
+    return `${signed}.${createHmac("sha256", key).update(signed).digest("base64url")}`;
+  }
+  const identify = (identity) => page.locator("script").evaluate((script, value) => (script.dataset.identity = value), identity);
+  const urls = [];
+  page.on("request", (request) => urls.push(request.url()));
+
+  const identity = jwt("Jo");
+  const widget = await openWidget(page, cluster, team.account, { identity, appearance: { askName: true } });
+  await send(widget, "Jo's secret");
+  await expect(widget.getByText("Your place in line")).toBeVisible();
+  await widget.getByRole("textbox").fill("Jo's draft");
+
+  await identify(jwt("Kim"));
+  await expect(widget.getByText("Hello, Kim.")).toBeVisible();
+  await button(widget, "Start a conversation").click();
+  await expect(widget.getByRole("textbox")).toHaveValue("");
+  await send(widget, "Kim's question");
+  await expect(widget.getByText("Your place in line")).toBeVisible();
+  await expect(texts(widget)).toHaveText(["Kim's question"]);
+
+  await identify(jwt("Jo", "a forged key"));
+  await expect(widget.getByRole("alert")).toContainText("We cannot confirm your sign-in");
+  await expect(transcript(widget)).toHaveCount(0);
+  await identify("");
+  await expect(widget.getByLabel("Your name")).toBeVisible();
+  await identify(jwt("Jo"));
+  await expect(texts(widget)).toHaveText(["Jo's secret"]);
+  expect(urls.filter((url) => url.includes(identity.split(".")[2]))).toEqual([]);
+});
+
+test("an anonymous visitor's token is renewed for the same customer", async ({ page, cluster, team }) => {
+  const widget = await openWidget(page, cluster, team.account);
+  await send(widget, "Before");
+  await expect(widget.getByText("Your place in line")).toBeVisible();
+  await widget.locator("body").evaluate((_, key) => {
+    localStorage.setItem(key, JSON.stringify({ ...JSON.parse(localStorage.getItem(key)), renewMs: 1 }));
+  }, `antiphon.widget.${team.account}.anonymous.token`);
+  const renewal = page.waitForRequest((request) => request.url().endsWith("/CreateVisitorToken") && request.method() === "POST");
+  await page.reload();
+  expect((await renewal).postDataJSON().previousToken).not.toBe("");
+  await send(widget, "After");
+  await expect(texts(widget)).toHaveText(["Before", "After"]);
+});
+
+test("the home view follows the queue, and names the opening time in the customer's zone", async ({ newPerson, cluster }) => {
+  const page = await newPerson({ timezoneId: "Asia/Tokyo", locale: "en-US" });
+  const [hours, day] = [`hours-${newId().slice(0, 6)}`, new Date(Date.now() + 3 * 86_400_000).toISOString().slice(0, 10)];
+  await extendRoutingConfig(cluster.api, `[hours.${hours}]\ntime_zone = "UTC"\nopen = ["${day} 01:30-05:00"]`);
+  const closed = await createTeam(cluster, { queueOptions: `hours = "${hours}"` });
+  let widget = await openWidget(page, cluster, closed.account, { appearance: { texts: { en: { closed: "Gone fishing." } } } });
+  await expect(widget.getByText(/We open again on .*10:30\sAM GMT\+9/)).toBeVisible();
+  await expect(widget.getByText("Gone fishing.")).toBeVisible();
+  await expect(button(widget, "Start a conversation")).toHaveCount(0);
+  await expectAccessible(page, "widget-closed");
+
+  const open = await createTeam(cluster);
+  widget = await openWidget(page, cluster, open.account);
+  await expect(widget.getByText("Our team is away right now")).toBeVisible();
+  await logInAgent(cluster, open, page);
+  await expect(widget.getByText("Our team is online")).toBeVisible();
+});
+
+test("the widget is small, and loads only on allowed origins", async ({ page, cluster, team }) => {
+  const files = new Set();
+  page.on("request", (request) => request.method() === "GET" && request.url().startsWith(cluster.url) && files.add(request.url()));
+  const widget = await openWidget(page, cluster, team.account);
+  await send(widget, "Hello");
+  await expect(widget.getByText("Your place in line")).toBeVisible();
+  const download = async (url) => Buffer.from(await (await fetch(url)).arrayBuffer());
+  const bytes = (await Promise.all([...files].map(download))).reduce((sum, body) => sum + gzipSync(body).length, 0);
+  test.info().annotations.push({ type: "gzipped bytes", description: String(bytes) });
+  expect(files.size).toBeGreaterThan(20);
+  expect(bytes).toBeLessThan(60_000);
+  expect((await download(`${cluster.url}/widget.js`)).length).toBeLessThan(3_000);
+
+  await page.evaluate(() => postMessage({ type: "resize", width: "1px", height: "1px", title: "Forged" }, "*"));
+  await expect(page.locator("iframe")).toHaveAttribute("title", "Chat");
+
+  const refused = page.waitForEvent("console", (message) => message.text().includes("frame-ancestors"));
+  await page.goto((await publishHostPage(cluster, team.account)).replace("localhost", "127.0.0.1"));
+  await refused;
+  await page.evaluate(() => window.Antiphon.open());
+  await expect(page.locator("iframe")).toBeHidden();
+});
+
+test("text has AA contrast with every accent color", () => {
+  const colors = (css) => [...css.matchAll(/rgb\((.*?)\)/g)].map((match) => match[1].split(" ").map(Number));
+  const linear = (part) => (part / 255 <= 0.04045 ? part / 255 / 12.92 : ((part / 255 + 0.055) / 1.055) ** 2.4);
+  const luminance = ([red, green, blue]) => 0.2126 * linear(red) + 0.7152 * linear(green) + 0.0722 * linear(blue) + 0.05;
+  const failures = [];
+  for (let color = 0; color < 0x1000; color++) {
+    const hex = `#${color.toString(16).padStart(3, "0").replace(/./g, "$&$&")}`;
+    const tokens = accentTokens(hex);
+    const [[accent], [hover], [on], text, soft] = ["accent", "accent-hover", "on-accent", "accent-text", "accent-soft"]
+      .map((name) => colors(tokens[`--${name}`]));
+    const pairs = [[on, accent], [on, hover], [text[0], soft[0]], [text[1], soft[1]], [text[0], [238, 240, 245]], [text[1], [34, 39, 53]]];
+    const ratios = pairs.map(([one, other]) => luminance(one) / luminance(other));
+    if (ratios.some((ratio) => Math.max(ratio, 1 / ratio) < 4.5)) failures.push(hex);
+  }
+  expect(failures).toEqual([]);
+});
