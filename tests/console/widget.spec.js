@@ -242,8 +242,11 @@ test("a customer never sees the previous person's conversation", async ({ page, 
   expect(urls.filter((url) => url.includes(identity.split(".")[2]))).toEqual([]);
 });
 
-test("an anonymous visitor's token is renewed for the same customer", async ({ page, cluster, team }) => {
-  const widget = await openWidget(page, cluster, team.account);
+test("on another domain, a visitor keeps their history and renews their token", async ({ playwright, launchOptions, cluster, team }) => {
+  // Playwright turns storage partitioning off, which leaves a cross-site frame without storage. This replaces its list.
+  const browser = await playwright.chromium.launch({ ...launchOptions, args: [...launchOptions.args, "--disable-features=Translate"] });
+  const page = await browser.newPage();
+  const widget = await openWidget(page, cluster, team.account, { hostname: "localhost" });
   await send(widget, "Before");
   await expect(widget.getByText("Your place in line")).toBeVisible();
   await widget.locator("body").evaluate((_, key) => {
@@ -254,6 +257,7 @@ test("an anonymous visitor's token is renewed for the same customer", async ({ p
   expect((await renewal).postDataJSON().previousToken).not.toBe("");
   await send(widget, "After");
   await expect(texts(widget)).toHaveText(["Before", "After"]);
+  await browser.close();
 });
 
 test("the home view follows the queue, and names the opening time in the customer's zone", async ({ newPerson, cluster }) => {
@@ -291,7 +295,7 @@ test("the widget is small, and loads only on allowed origins", async ({ page, cl
   await expect(page.locator("iframe")).toHaveAttribute("title", "Chat");
 
   const refused = page.waitForEvent("console", (message) => message.text().includes("frame-ancestors"));
-  await page.goto((await publishHostPage(cluster, team.account)).replace("localhost", "127.0.0.1"));
+  await page.goto((await publishHostPage(cluster, team.account)).replace("127.0.0.1", "localhost"));
   await refused;
   await page.evaluate(() => window.Antiphon.open());
   await expect(page.locator("iframe")).toBeHidden();

@@ -25,11 +25,11 @@ function hostPort() {
 
 /**
  * Publishes a page with the embed code under a strict Content-Security-Policy, allows its origin, and returns its URL.
- * `url` selects the node that serves the widget, and `appearance` replaces the account's. Any other option, such as
- * `name`, `email`, `language`, `theme` or `identity`, becomes a data attribute.
+ * `url` selects the node that serves the widget, `hostname` is the page's, and `appearance` replaces the account's. Any
+ * other option, such as `name`, `email`, `language`, `theme` or `identity`, becomes a data attribute.
  */
-export async function publishHostPage(cluster, account, { url = cluster.url, appearance, ...data } = {}) {
-  const origin = `http://localhost:${await hostPort()}`;
+export async function publishHostPage(cluster, account, { url = cluster.url, hostname = "127.0.0.1", appearance, ...data } = {}) {
+  const origin = `http://${hostname}:${await hostPort()}`;
   const { settings, revision } = await cluster.api("WidgetService/GetWidgetSettings", { account });
   if (appearance || !settings?.allowedOrigins.includes(origin)) {
     const allowed = { enabled: true, allowedOrigins: [origin], appearance: appearance ?? settings?.appearance };
