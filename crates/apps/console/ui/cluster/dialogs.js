@@ -2,7 +2,6 @@
 
 import { Dialog, ReasonField } from "../components/dialog.js";
 import { Field } from "../components/field.js";
-import { icon } from "../components/icon.js";
 import { toast } from "../components/toast.js";
 import { connection, newId } from "../lib/connection.js";
 import { duration } from "../lib/format.js";
@@ -37,9 +36,7 @@ const nodesOf = (status, target) => status.nodes.filter(({ node, site }) => node
 
 /** @param {{lines: (string | false)[]}} props */
 function Consequences({ lines }) {
-  return html`<div class="banner warn consequences">
-    ${icon("triangle-alert")}<ul class="grow wrap">${lines.map((line) => line && html`<li>${line}</li>`)}</ul>
-  </div>`;
+  return html`<div class="banner warn consequences"><ul class="grow wrap">${lines.map((line) => line && html`<li>${line}</li>`)}</ul></div>`;
 }
 
 /** @param {Request & {status: Status}} props */

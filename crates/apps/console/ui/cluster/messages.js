@@ -5,6 +5,7 @@ import { translator } from "../lib/i18n.js";
 export const t = translator({
   abandoned: { en: "Cell {cell} was abandoned on {time}. Its conversations are lost.", de: "Zelle {cell} wurde am {time} aufgegeben. Ihre Unterhaltungen sind verloren.", "zh-Hans": "单元 {cell} 已于 {time} 被放弃，其会话已丢失。", "zh-Hant": "單元 {cell} 已於 {time} 被放棄，其對話已遺失。" },
   actionsFor: { en: "Actions for {name}", de: "Aktionen für {name}", "zh-Hans": "{name} 的操作", "zh-Hant": "{name} 的操作" },
+  allWouldStop: { en: "No group would have a quorum until a node returns.", de: "Keine Gruppe hätte ein Quorum, bis ein Knoten zurückkehrt.", "zh-Hans": "在节点恢复之前，所有组都无法达到法定人数。", "zh-Hant": "在節點復原之前，所有群組都無法達到法定人數。" },
   answeredBy: { en: "Reported by", de: "Gemeldet von", "zh-Hans": "报告节点", "zh-Hant": "回報節點" },
   anyNode: { en: "Any one node", de: "Ein beliebiger Knoten", "zh-Hans": "任意一个节点", "zh-Hant": "任一節點" },
   caughtUp: { en: "Caught up", de: "Aufgeholt", "zh-Hans": "同步完成", "zh-Hant": "同步完成" },
@@ -51,7 +52,7 @@ export const t = translator({
   electingHeadline: { en: "Conversations in {names} are paused while a new leader is elected.", de: "Unterhaltungen in {names} pausieren, während ein neuer Leader gewählt wird.", "zh-Hans": "正在选举新的主节点，{names} 的会话暂停。", "zh-Hant": "正在選出新的主節點，{names} 的對話暫停。" },
   endAnyDrill: { en: "End a drill at this site", de: "Übung an diesem Standort beenden", "zh-Hans": "结束此站点的演练", "zh-Hant": "結束此站點的演練" },
   endDrill: { en: "End the drill", de: "Übung beenden", "zh-Hans": "结束演练", "zh-Hant": "結束演練" },
-  endedEarly: { en: "Ended early: {reason}", de: "Vorzeitig beendet: {reason}", "zh-Hans": "提前结束：{reason}", "zh-Hant": "提前結束：{reason}" },
+  endedEarly: { en: "The drill stopped early ({reason}).", de: "Die Übung endete vorzeitig ({reason}).", "zh-Hans": "演练已提前结束（{reason}）。", "zh-Hant": "演練已提前結束（{reason}）。" },
   endingDrill: { en: "Ending…", de: "Wird beendet …", "zh-Hans": "正在结束…", "zh-Hant": "正在結束…" },
   endRequested: { en: "If a drill cut off {name}, the site reconnects within a few seconds.", de: "Falls eine Übung {name} getrennt hat, verbindet sich der Standort in wenigen Sekunden wieder.", "zh-Hans": "如果 {name} 是因演练而断开，将在数秒内重新连接。", "zh-Hant": "如果 {name} 是因演練而中斷，將在數秒內重新連線。" },
   failBackName: { en: "Fail back to {name}", de: "Zurück zu {name} wechseln", "zh-Hans": "回切到 {name}", "zh-Hant": "切回 {name}" },

@@ -72,11 +72,11 @@ function SiteCard({ site, answeredBy }) {
       <thead><tr><th scope="col">${t("node")}</th><th scope="col" class="n">${t("roundTrip")}</th><th scope="col" class="n">${t("clients")}</th></tr></thead>
       <tbody>${site.nodes.map((node) => html`<${NodeRow} key=${node.node} node=${node} isResponder=${node.node === answeredBy} />`)}</tbody>
     </table>
-    <footer class="soft wrap">
+    <footer class="soft wrap"><p>
       ${drained
         ? t("drainedBy", { user: drained.requestedBy, time: dateTime(drained.sinceWallMs), reason: drained.reason })
         : site.leads > 0 ? t("leads", { count: site.leads }) : t("leadsNone")}
-    </footer>
+    </p></footer>
   </section>`;
 }
 

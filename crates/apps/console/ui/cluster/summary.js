@@ -62,11 +62,12 @@ export function Survivability({ status }) {
   function row({ kind, site = "", stops }) {
     // Three sites are not expected to survive the loss of two.
     const tone = stops.length === 0 ? "ok" : kind === "twoSites" ? "neutral" : "warn";
+    const effect = stops.length === status.groups.length ? t("allWouldStop") : t("wouldStop", { groups: list(stops.map(groupName)) });
     return html`<li key=${kind + site} class=${tone}>
       ${icon(stops.length === 0 ? "shield-check" : "shield-off")}
       <span class="medium clip">${kind === "site" ? siteName(site) : t(kind === "node" ? "anyNode" : "twoSites")}</span>
       <span class="badge ${tone}">${t(stops.length === 0 ? "keepsServing" : "stops")}</span>
-      ${stops.length > 0 && html`<p class="soft sm wrap">${t("wouldStop", { groups: list(stops.map(groupName)) })}</p>`}
+      ${stops.length > 0 && html`<p class="soft sm wrap">${effect}</p>`}
     </li>`;
   }
   return html`<section class="card" aria-labelledby="cluster-next">

@@ -79,6 +79,18 @@ function useScroll(oldest, pendingCount) {
     else if (pendingCount > last.current.pendingCount || (wasAtEnd && log.scrollHeight !== last.current.height)) toEnd();
     last.current = { oldest, pendingCount, height: log.scrollHeight };
   });
+  // The log gets shorter when the composer grows.
+  useEffect(() => {
+    if (!isAtEnd || !ref.current) return undefined;
+    let height = ref.current.clientHeight;
+    const observer = new ResizeObserver(() => {
+      const newHeight = ref.current?.clientHeight ?? 0;
+      if (newHeight < height) toEnd();
+      height = newHeight;
+    });
+    observer.observe(ref.current);
+    return () => observer.disconnect();
+  }, [isAtEnd]);
   const onScroll = () => ref.current && setAtEnd(ref.current.scrollHeight - ref.current.scrollTop - ref.current.clientHeight < END_PIXELS);
   return { ref, isAtEnd, toEnd, onScroll };
 }
