@@ -39,7 +39,8 @@ const test = base.extend({
 
 const button = (scope, name) => scope.getByRole("button", { name, exact: true });
 const details = (page) => page.getByRole("region", { name: "Details" });
-const header = (page) => page.getByRole("region", { name: "Conversation", exact: true }).locator("header");
+const thread = (page) => page.getByRole("region", { name: "Conversation", exact: true });
+const header = (page) => thread(page).locator("header");
 
 /** Returns the actions that a user performed on a conversation, according to the audit log. */
 async function auditedActions({ api }, user, target) {
@@ -169,7 +170,7 @@ test("a supervisor assigns, transfers, requeues and closes, and each action is a
   await dialog.getByRole("radio", { name: /Frankfurt/ }).check();
   await expectAccessible(page, "supervisor-transfer");
   await confirm(page, "Transfer", "Any other agent in Frankfurt");
-  await expectAt(`ACTIVE ${team.queue} ${team.colleague}`);
+  await expect(header(page)).toContainText(/Active.*Ben Okafor/s);
 
   await chooseFromMenu(page, "Transfer");
   await dialog.getByRole("radio", { name: other.queue }).check();
@@ -192,7 +193,7 @@ test("a supervisor assigns, transfers, requeues and closes, and each action is a
 
 test("a supervisor finds past conversations, reads earlier ones and tags them", async ({ page, cluster, team }) => {
   const first = await team.openConversation("Where is my parcel?");
-  await cluster.api("DeskService/SetDisposition", { requestId: newId(), conversationId: first.conversationId, disposition: "follow-up", summary: "Call back" });
+  await cluster.api("DeskService/SetDisposition", { requestId: newId(), conversationId: first.conversationId, disposition: "resolved", summary: "Call back" });
   await cluster.api("SupervisorService/EndConversation", { requestId: newId(), conversationId: first.conversationId, reason: "Done" });
   await first.api("ConversationService/Rate", { requestId: newId(), conversationId: first.conversationId, score: 4, comment: "Quick help" });
   const { conversationId } = await first.api("ConversationService/Open", { requestId: newId(), text: "It is still missing", displayName: "Casey Customer" });
@@ -206,6 +207,14 @@ test("a supervisor finds past conversations, reads earlier ones and tags them", 
   await expect(rows).toHaveCount(50);
   await button(page, "Show more").click();
   await expect(rows).toHaveCount(52);
+
+  // A row that leaves the view stays in place for as long as the pointer is over the list.
+  await rows.last().hover();
+  const leaving = (await rows.nth(45).getAttribute("href")).match(/c\d+-\d+/)[0];
+  await cluster.api("ConversationService/Close", { requestId: newId(), conversationId: leaving });
+  await expect(rows.nth(45)).toContainText("Status changed");
+  await page.mouse.move(700, 400);
+  await expect(rows).toHaveCount(51);
 
   const jump = page.getByLabel("Go to conversation ID");
   await jump.fill("c1-99999999");
@@ -234,7 +243,7 @@ test("a supervisor finds past conversations, reads earlier ones and tags them", 
   await earlier.getByRole("link", { name: "All" }).click();
   await expect(rows).toHaveText([/Casey Customer.*Closed/s]);
   await rows.click();
-  await expect(details(page)).toContainText(/Quick help.*Follow-up.*Call back/s);
+  await expect(details(page)).toContainText(/Quick help.*Resolved.*Call back/s);
   await button(page, "Filters").click();
   await page.getByLabel("Ended until").fill("2020-01-01");
   await expectAccessible(page, "supervisor-filters");
@@ -280,7 +289,7 @@ test("an agent consults and mentions a colleague, and a supervisor takes over", 
   await button(ada, "Add note").click();
   await expect(ben.getByRole("link", { name: /unread.*Mention/i })).toBeVisible();
   await ben.getByRole("link", { name: /Mention/ }).click();
-  await expect(ben.getByText("Ada Lovelace mentioned you")).toBeVisible();
+  await expect(thread(ben).getByText("Ada Lovelace mentioned you")).toBeVisible();
   await expect(ben.getByRole("link", { name: /unread.*Mention/i })).toBeHidden();
 
   const sue = await newPerson();
@@ -288,6 +297,7 @@ test("an agent consults and mentions a colleague, and a supervisor takes over", 
   await button(sue, "Take over").click();
   await confirm(sue, "Take over", "The customer asked for a manager");
   await expect(sue).toHaveURL(new RegExp(`/desk/${conversationId}`));
+  await expect(sue.getByRole("button", { name: "Status: Not ready" })).toBeVisible();
   await reply(sue, "I have changed your flight");
   expect(await whereIs(cluster, conversationId)).toBe(`ACTIVE ${team.queue} ${team.supervisor}`);
   const customerView = async () => JSON.stringify(await customer("ConversationService/GetTranscript", { conversationId }));
