@@ -16,7 +16,7 @@ const MESSAGES = {
   oldestFirst: { en: "Oldest first", de: "Älteste zuerst", "zh-Hans": "最早在前", "zh-Hant": "由舊到新" },
   newestFirst: { en: "Newest first", de: "Neueste zuerst", "zh-Hans": "最新在前", "zh-Hant": "由新到舊" },
   showMore: { en: "Show more", de: "Mehr anzeigen", "zh-Hans": "显示更多", "zh-Hant": "顯示更多" },
-  positionInQueue: { en: "Position {position} in the queue", de: "Platz {position} in der Warteschlange", "zh-Hans": "排队第 {position} 位", "zh-Hant": "排隊第 {position} 位" },
+  positionInQueue: { en: "Position {position} in the queue", de: "Warteplatz {position}", "zh-Hans": "排队第 {position} 位", "zh-Hant": "排隊第 {position} 位" },
   noAgent: { en: "No agent", de: "Kein Agent", "zh-Hans": "无客服", "zh-Hant": "無客服" },
   leftView: { en: "Status changed", de: "Status geändert", "zh-Hans": "状态已变更", "zh-Hant": "狀態已變更" },
   waitingEmpty: { en: "No customers are waiting", de: "Keine Kunden warten", "zh-Hans": "没有客户在等待", "zh-Hant": "沒有客戶在等候" },
