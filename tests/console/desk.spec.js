@@ -130,6 +130,18 @@ test("drafts and unsent replies survive a reload, and two tabs agree", async ({ 
   await expect(transcript(page)).toContainText(/Second.*Sent/);
   expect(await replies(customer)).toEqual(["First", "Second"]);
 
+  await test.step("an expired sign-in keeps the draft and the session", async () => {
+    const { token } = await page.evaluate(() => JSON.parse(sessionStorage["antiphon.session"]));
+    await apiClient(cluster.url, token)("AuthService/SignOut", { requestId: newId() });
+    await page.getByRole("dialog").getByLabel("Password").fill(PASSWORD);
+    await button(page, "Sign in").click();
+    await expect(page.getByRole("dialog")).toBeHidden();
+    await expect(textbox(page, "Reply")).toHaveValue("A draft");
+    await say(customer, "Still here");
+    await expect(transcript(page)).toContainText("Still here");
+  });
+  expect(page.workers().map((worker) => worker.url())).toEqual([expect.stringContaining("heartbeat-worker.js")]);
+
   const tab = await context.newPage();
   await tab.goto(url);
   await expect(textbox(tab, "Reply")).toHaveValue("A draft");
@@ -274,7 +286,7 @@ test("the list puts the longest wait first, and hostile or long transcripts stay
 });
 
 test("missed offers and a late first reply are explained in the agent's language", async ({ newPerson, cluster }) => {
-  const timers = 'timers = { offer = "4s", max_missed_offers = 1, missed_offer_backoff = "1s", first_reply_warn = "1s" }';
+  const timers = 'timers = { offer = "6s", max_missed_offers = 1, missed_offer_backoff = "1s", first_reply_warn = "1s" }';
   const team = await createTeam(cluster, { queueOptions: timers });
   const page = await newPerson({ viewport: { width: 1440, height: 900 } });
   await signIn(page, cluster.urls.fra, team.agent, "/desk");
@@ -293,4 +305,21 @@ test("missed offers and a late first reply are explained in the agent's language
   await textbox(page, "回复").fill("陈女士您好");
   await button(page, "发送").click();
   await expect(page.getByRole("alert")).toBeHidden();
+});
+
+test("stray typing runs no shortcuts, and a user without an agent is told why", async ({ page, newPerson, cluster, team }) => {
+  const { api, conversationId } = await startChat(page, cluster, team);
+  await page.clock.setFixedTime(Date.now());
+  await page.keyboard.type("Is there anything else");
+  await api("ConversationService/Close", { requestId: newId(), conversationId });
+  await expect(page.getByLabel("Your unsent text")).toHaveValue("Is there anything else");
+  await page.keyboard.type("?");
+  await button(page, "Finish wrap-up").click();
+  await expect(page).toHaveURL(/\/desk$/);
+
+  const name = `no-${team.agent}`;
+  await cluster.api("UserService/AddUser", { requestId: newId(), name, role: "ROLE_AGENT", password: PASSWORD });
+  const other = await newPerson();
+  await signIn(other, cluster.url, name, "/desk");
+  await expect(other.getByText("Your user is not linked to an agent.")).toBeVisible();
 });

@@ -130,7 +130,10 @@ function row(entry, lang, readSequence) {
     delivery=${delivery} ...${shared} />`;
 }
 
-/** The key is the stored message's, so that a screen reader announces a reply once. @param {Unsent} unsent @param {string} lang */
+/**
+ * The key is the stored message's, so that a screen reader announces a reply once.
+ * @param {Unsent} unsent @param {string} lang
+ */
 function unsentRow({ requestId, text, isNote, author }, lang) {
   return html`<${isNote ? NoteRow : MessageRow} key="KIND_AGENT ${requestId}" name=${author} text=${text} lang=${lang} delivery="sending" />`;
 }

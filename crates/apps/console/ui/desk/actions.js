@@ -96,7 +96,10 @@ export function dismiss(id) {
   });
 }
 
-/** Waits until a conversation reaches one of `stages`, and then moves the agent on. @param {string} id @param {string[]} stages */
+/**
+ * Waits until a conversation reaches one of `stages`, and then moves the agent on.
+ * @param {string} id @param {string[]} stages
+ */
 async function moveOn(id, stages) {
   const work = await until(() => conversations.value.find((it) => it.id === id && stages.includes(stageOf(it))));
   if (work && stageOf(work) === "wrapUp") focusRequest.value = { id };

@@ -36,7 +36,10 @@ function play(sound) {
   });
 }
 
-/** Shows a desktop notification if the agent is in another window. @param {string} title @param {string} body @param {string} path */
+/**
+ * Shows a desktop notification if the agent is in another window.
+ * @param {string} title @param {string} body @param {string} path
+ */
 function notify(title, body, path) {
   if (document.hasFocus() || !("Notification" in window) || Notification.permission !== "granted") return;
   try {

@@ -1,7 +1,9 @@
 // The text rules behind canned replies and mentions.
 
-/** A word that starts with `/` or `@` and ends at the caret. */
-/** @typedef {{sign: string, query: string, start: number, end: number}} Trigger */
+/**
+ * A word that starts with `/` or `@` and ends at the caret.
+ * @typedef {{sign: string, query: string, start: number, end: number}} Trigger
+ */
 
 /** A variable of a canned reply. */
 export const VARIABLE = /\{\{\s*(customer\.name|agent\.name|conversation\.id|attribute\.[^{}\s]{1,128})\s*\}\}/g;
@@ -15,7 +17,10 @@ export function triggerAt(text, caret) {
   return match ? { sign: match[1] ?? "", query: match[2] ?? "", start: caret - match[0].length, end: caret } : undefined;
 }
 
-/** Returns the replies that match, those whose shortcut starts with the query first. @param {desk.CannedReply[]} replies @param {string} query */
+/**
+ * Returns the replies that match, those whose shortcut starts with the query first.
+ * @param {desk.CannedReply[]} replies @param {string} query
+ */
 export function matchReplies(replies, query) {
   const wanted = query.toLowerCase();
   const rank = (/** @type {desk.CannedReply} */ { shortcut, text }) =>

@@ -21,7 +21,8 @@ const POLL_MS = 5_000;
 /** @param {{work: Work, onConsulted: () => void, onClose: () => void}} props */
 export function ConsultDialog({ work, onConsulted, onClose }) {
   const [target, setTarget] = useState(/** @type {import("./directory.js").Target | undefined} */ (undefined));
-  const submit = (/** @type {Record<string, string>} */ { question = "" }) => consult(work, target?.id ?? "", question.trim()).then(onConsulted);
+  const submit = (/** @type {Record<string, string>} */ { question = "" }) =>
+    consult(work, target?.id ?? "", question.trim()).then(onConsulted);
   return html`<${Dialog} title=${t("consult")} description=${t("consultText")} submitLabel=${t("startConsultation")} disabled=${!target}
     onSubmit=${submit} onClose=${onClose}>
     <${TargetPicker} kind="user" selected=${target} onSelect=${setTarget} />
@@ -41,7 +42,8 @@ function Consultation({ work, consultation: { user, userDisplayName }, onEnded }
     ${icon("users")}
     <p class="grow wrap"><strong>${t("consulting", { name })}</strong> <span class="soft">${t(warm ? "warmText" : "consultingText")}</span></p>
     <button type="button" class="btn small" aria-busy=${action.busy} onClick=${end}>${t("endConsultation")}</button>
-    ${warm && html`<button type="button" class="btn small primary" aria-busy=${action.busy} onClick=${complete}>${t("completeTransfer")}</button>`}
+    ${warm && html`<button type="button" class="btn small primary" aria-busy=${action.busy}
+      onClick=${complete}>${t("completeTransfer")}</button>`}
   </div>`;
 }
 

@@ -30,7 +30,10 @@ export function isListInUse() {
   return !!document.querySelector(`.desk .rows :focus-visible${pointer}`);
 }
 
-/** Keeps the rows that are shown in their order while the list is in use, and adds new ones at the end. @template {{key: string}} Row @param {Row[]} rows */
+/**
+ * Keeps the rows that are shown in their order while the list is in use, and adds new ones at the end.
+ * @template {{key: string}} Row @param {Row[]} rows
+ */
 function useSteady(rows) {
   const shown = useRef(rows);
   const has = (/** @type {Row[]} */ list, /** @type {Row} */ row) => list.some(({ key }) => key === row.key);
@@ -113,7 +116,9 @@ function inboxRow(item) {
       </p>
       <p class="row">
         <span class="muted xs grow clip">${plain(customerName(item))}</span>
-        <span class="badge ${isMention ? "" : "violet"}">${icon(isMention ? "at-sign" : "users")}${t(isMention ? "mention" : "consultation")}</span>
+        <span class="badge ${isMention ? "" : "violet"}">
+          ${icon(isMention ? "at-sign" : "users")}${t(isMention ? "mention" : "consultation")}
+        </span>
       </p>
     </div>
   </a>`;

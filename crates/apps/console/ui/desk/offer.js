@@ -5,7 +5,7 @@ import { icon } from "../components/icon.js";
 import { plain } from "../components/text.js";
 import { toastError } from "../components/toast.js";
 import { connection } from "../lib/connection.js";
-import { stopwatch } from "../lib/format.js";
+import { duration, stopwatch } from "../lib/format.js";
 import { useAction, useTick } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
 import { accept, decline } from "./actions.js";
@@ -32,7 +32,7 @@ function Countdown({ offer }) {
       <circle cx="22" cy="22" r="20" />
       <circle cx="22" cy="22" r="20" pathLength="1" stroke-dasharray="${remainingMs / Math.max(1, Number(offer.expiresInMs))} 1" />
     </svg>
-    ${seconds < 100 ? t("seconds", { count: seconds }) : excerpt(stopwatch(remainingMs), 5)}
+    ${seconds < 100 ? t("seconds", { count: seconds }) : duration(remainingMs, "narrow")}
   </span>`;
 }
 
@@ -45,7 +45,8 @@ export function OfferCard({ offer, isFirst }) {
   const name = customerName(conversation);
   const site = conversation?.site !== agent.value?.site && conversation?.site;
   const hasKey = isFirst && preferences.shortcuts.value;
-  return html`<div class="offer" role="group" aria-label=${t("offerFrom", { name: excerpt(name) })} data-conversation=${conversation?.conversationId}>
+  return html`<div class="offer" role="group" aria-label=${t("offerFrom", { name: excerpt(name) })}
+    data-conversation=${conversation?.conversationId}>
     <div class="row">
       <${Countdown} offer=${offer} />
       <div class="grow">
@@ -56,9 +57,12 @@ export function OfferCard({ offer, isFirst }) {
         <p class="muted sm clip">${conversation?.queue} · ${t("waited", { time: stopwatch(conversation?.waitedMs) })}</p>
       </div>
     </div>
-    ${site && html`<p class="row sm soft">${icon("route", "s")}<span class="clip">${t("fromSite", { site: connection.siteName(site) })}</span></p>`}
+    ${site && html`<p class="row sm soft">
+      ${icon("route", "s")}<span class="clip">${t("fromSite", { site: connection.siteName(site) })}</span>
+    </p>`}
     <div class="row">
-      <button type="button" class="btn primary grow" aria-busy=${action.busy} aria-keyshortcuts=${hasKey ? "Y" : undefined} onClick=${answer(accept)}>
+      <button type="button" class="btn primary grow" aria-busy=${action.busy} aria-keyshortcuts=${hasKey ? "Y" : undefined}
+        onClick=${answer(accept)}>
         ${t("accept")}${hasKey && html`<kbd aria-hidden="true">Y</kbd>`}
       </button>
       <button type="button" class="btn" onClick=${answer(decline)}>${t("decline")}</button>

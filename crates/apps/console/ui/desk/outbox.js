@@ -56,7 +56,10 @@ export function unsent(id) {
   return waiting.map(({ requestId, text, mode }) => ({ requestId, text, author, isNote: mode === "note" }));
 }
 
-/** Sets or clears the problem that a conversation's composer shows. @param {string} id @param {{mode: Mode, text: string}} [refusal] */
+/**
+ * Sets or clears the problem that a conversation's composer shows.
+ * @param {string} id @param {{mode: Mode, text: string}} [refusal]
+ */
 export function setRefusal(id, refusal) {
   if (refusal !== refusals.value[id]) refusals.value = { ...refusals.value, [id]: refusal };
 }
@@ -98,7 +101,10 @@ async function deliver(entry) {
   await notifyMentioned(entry).catch((error) => toast(t("mentionFailed", { reason: errorText(error) }), "bad"));
 }
 
-/** Returns a refused entry to the draft, with the later ones that may depend on it. @param {Entry} refused @param {ApiError} error */
+/**
+ * Returns a refused entry to the draft, with the later ones that may depend on it.
+ * @param {Entry} refused @param {ApiError} error
+ */
 function giveBack({ conversationId: id, mode }, error) {
   const returned = unconfirmed(id).filter((entry) => entry.mode === mode);
   for (const entry of returned) save(prefix() + entry.requestId, undefined);

@@ -6,8 +6,10 @@ import { me } from "../app/session.js";
 import { signal } from "../lib/preact.js";
 import { load, save, storedKeys } from "../lib/storage.js";
 
-/** The colleague who takes over after a consultation, and the queue that they were chosen from. */
-/** @typedef {{user: string, agent: string, queue?: string}} WarmTransfer */
+/**
+ * The colleague who takes over after a consultation, and the queue that they were chosen from.
+ * @typedef {{user: string, agent: string, queue?: string}} WarmTransfer
+ */
 
 const DEFAULTS = {
   reply: "",
@@ -38,7 +40,10 @@ function slot(key) {
   return value;
 }
 
-/** Returns a value. A component that calls this renders again when it changes. @template {Name} N @param {string} id @param {N} name */
+/**
+ * Returns a value. A component that calls this renders again when it changes.
+ * @template {Name} N @param {string} id @param {N} name
+ */
 export function saved(id, name) {
   return /** @type {(typeof DEFAULTS)[N]} */ (slot(`${prefix()}${id}/${name}`).value ?? DEFAULTS[name]);
 }

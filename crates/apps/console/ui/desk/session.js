@@ -113,7 +113,8 @@ export function logIn(resumed = "0") {
   const firstRequestId = newId();
   function request() {
     const id = session.peek() === "0" ? resumed : session.peek();
-    return { hello: { agent: me().agent, requestId: id === "0" ? firstRequestId : newId(), deviceId, session: id, status: { ready: false } } };
+    const requestId = id === "0" ? firstRequestId : newId();
+    return { hello: { agent: me().agent, requestId, deviceId, session: id, status: { ready: false } } };
   }
   connection.stream("AgentService/AgentSession", request, onResponse, stream.signal).catch((error) => batch(() => {
     stream = undefined;

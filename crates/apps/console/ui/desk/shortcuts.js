@@ -20,17 +20,35 @@ const SHORTCUTS = /** @type {const} */ ([
   ["Esc", "keyLeave"],
 ]);
 
-/** Handles keys, given in lowercase, while the component is shown. @param {Record<string, (() => unknown) | false | undefined>} handlers */
+/** How long a pause ends a run of typing. */
+const TYPING_PAUSE_MS = 1_500;
+
+let typingUntilMs = 0;
+
+/**
+ * Returns true for a key that is meant as text. If a conversation ends in the middle of a sentence, its composer
+ * disappears, and the rest of the sentence must not run as shortcuts.
+ * @param {KeyboardEvent} event
+ */
+function isTyping({ target, key }) {
+  const isStray = target === document.body && Date.now() < typingUntilMs;
+  if (isStray || (target instanceof HTMLTextAreaElement && key !== "Escape")) typingUntilMs = Date.now() + TYPING_PAUSE_MS;
+  return isStray || (target instanceof Element && !!target.closest("input, textarea, select, [role=menu]"));
+}
+
+/**
+ * Handles keys, given in lowercase, while the component is shown.
+ * @param {Record<string, (() => unknown) | false | undefined>} handlers
+ */
 export function useShortcuts(handlers) {
   const latest = useRef(handlers);
   latest.current = handlers;
   useEffect(() => {
     /** @param {KeyboardEvent} event */
     function onKeyDown(event) {
-      if (!preferences.shortcuts.peek() || event.ctrlKey || event.metaKey || event.altKey || event.repeat || event.isComposing) return;
-      const isTyping = event.target instanceof Element && event.target.closest("input, textarea, select, [role=menu]");
+      if (isTyping(event) || event.ctrlKey || event.metaKey || event.altKey || event.repeat) return;
       const handler = latest.current[event.key?.toLowerCase()];
-      if (!handler || isTyping || document.querySelector("dialog[open]")) return;
+      if (!handler || !preferences.shortcuts.peek() || document.querySelector("dialog[open]")) return;
       event.preventDefault();
       handler();
     }

@@ -11,8 +11,8 @@ import { setNextStatus, setStatus } from "./actions.js";
 import { settings, statusLabel } from "./catalog.js";
 import { t } from "./messages.js";
 import { logIn, sessionError } from "./session.js";
-import { agent } from "./store.js";
-import { excerpt } from "./work.js";
+import { agent, conversations } from "./store.js";
+import { excerpt, stageOf } from "./work.js";
 
 const READY = { ready: true, reason: "" };
 
@@ -34,7 +34,7 @@ function NextStatusDialog({ onClose }) {
 export function StatusMenu() {
   const [isChoosingNext, setChoosingNext] = useState(false);
   if (!agent.value) return null;
-  const { status, notRespondingChannels, conversations } = agent.value;
+  const { status, notRespondingChannels } = agent.value;
   const isNotResponding = status?.ready && notRespondingChannels.length > 0;
   const label = isNotResponding ? t("notResponding") : statusLabel(status);
   const choices = [READY, ...notReadyStatuses()].map((choice) => ({
@@ -42,7 +42,8 @@ export function StatusMenu() {
     checked: !isNotResponding && (choice.ready ? !!status?.ready : !status?.ready && choice.reason === (status?.reason ?? "")),
     onSelect: () => setStatus(choice).catch(toastError),
   }));
-  const later = status?.ready && conversations > 0 && { label: `${t("afterCurrent")}…`, icon: "clock", onSelect: () => setChoosingNext(true) };
+  const canWait = status?.ready && conversations.value.some((work) => stageOf(work) !== "removed");
+  const later = canWait && { label: `${t("afterCurrent")}…`, icon: "clock", onSelect: () => setChoosingNext(true) };
   return html`<${Menu} class="btn status" label=${t("status", { status: label })} items=${[...choices, later]}>
       <span class="dot ${isNotResponding ? "bad" : status?.ready ? "ok" : "warn"}" /><span class="clip">${label}</span>${icon("chevron-down")}
     <//>
@@ -60,11 +61,13 @@ export function StatusNotices() {
   const error = sessionError.value;
   const { status, nextStatus, statusSetBy: name, statusSetReason: reason, notRespondingChannels } = agent.value ?? {};
   const isNotResponding = status?.ready && !!notRespondingChannels?.length;
-  const setBy = name && [t("statusSetBy", { name, status: statusLabel(status) }), reason && t("reason", { reason: excerpt(reason, 200) })];
+  const setBy = name && t("statusSetBy", { name, status: statusLabel(status) });
+  const problem = error && (error.reason === "STALE_SESSION" ? t("sessionEnded") : errorText(error));
+  const undo = () => setNextStatus().catch(toastError);
   return html`<div class="notices" role="status">
-    ${error && notice("bad", error.reason === "STALE_SESSION" ? t("sessionEnded") : errorText(error), t("logInAgain"), () => logIn())}
+    ${problem && notice("bad", problem, t("logInAgain"), () => logIn())}
     ${isNotResponding && notice("bad", t("notRespondingText"), t("imBack"), () => setStatus(READY).catch(toastError))}
-    ${setBy && notice("warn", setBy.join(" "))}
-    ${nextStatus && notice("accent", t("nextStatusIs", { status: statusLabel(nextStatus) }), t("undo"), () => setNextStatus().catch(toastError))}
+    ${setBy && notice("warn", reason ? `${setBy} ${t("reason", { reason: excerpt(reason, 200) })}` : setBy)}
+    ${nextStatus && notice("accent", t("nextStatusIs", { status: statusLabel(nextStatus) }), t("undo"), undo)}
   </div>`;
 }

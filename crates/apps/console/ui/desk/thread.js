@@ -69,8 +69,8 @@ function Actions({ work, onConsulted }) {
   const [hold, isHeld] = [run(() => toggleHold(work)), stageOf(work) === "onHold"];
   useShortcuts({ h: hold, t: () => setDialog("transfer"), c: () => setDialog("consult"), e: () => setDialog("resolve") });
   /** @param {import("../components/icon.js").IconName} name @param {string} label @param {() => void} onClick */
-  const button = (name, label, onClick) =>
-    html`<button type="button" class="btn" title=${label} aria-busy=${action.busy} onClick=${onClick}>${icon(name)}<span class="label">${label}</span></button>`;
+  const button = (name, label, onClick) => html`<button type="button" class="btn" title=${label} aria-busy=${action.busy}
+    onClick=${onClick}>${icon(name)}<span class="label">${label}</span></button>`;
   const more = [
     { label: t("consult"), icon: "users", onSelect: () => setDialog("consult") },
     { label: t("resolveWithWrapUp"), icon: "pencil", onSelect: run(() => resolve(work, true)) },

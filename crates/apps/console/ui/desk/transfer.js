@@ -20,7 +20,10 @@ const FIELDS = /** @type {const} */ ({ queue: "toQueue", agent: "toAgent", site:
 
 /** @typedef {keyof typeof FIELDS} Kind */
 
-/** Returns the chosen agent, or an available colleague in the chosen queue or site. @param {Work} work @param {Kind} kind @param {Target} target */
+/**
+ * Returns the chosen agent, or an available colleague in the chosen queue or site.
+ * @param {Work} work @param {Kind} kind @param {Target} target
+ */
 async function findColleague(work, kind, target) {
   if (target.colleague) return target.colleague;
   const filter = kind === "queue" ? { queue: target.id } : { site: target.id, queue: work.summary.queue };
