@@ -314,11 +314,12 @@ test("stray typing runs no shortcuts, and a user without an agent is told why", 
   await api("ConversationService/Close", { requestId: newId(), conversationId });
   await expect(page.getByLabel("Your unsent text")).toHaveValue("Is there anything else");
   await page.keyboard.type("?");
+  await expect(page.getByRole("dialog")).toHaveCount(0);
   await button(page, "Finish wrap-up").click();
   await expect(page).toHaveURL(/\/desk$/);
 
   const name = `no-${team.agent}`;
-  await cluster.api("UserService/AddUser", { requestId: newId(), name, role: "ROLE_AGENT", password: PASSWORD });
+  await cluster.api("UserService/AddUser", { requestId: newId(), name, role: "ROLE_SUPERVISOR", password: PASSWORD });
   const other = await newPerson();
   await signIn(other, cluster.url, name, "/desk");
   await expect(other.getByText("Your user is not linked to an agent.")).toBeVisible();

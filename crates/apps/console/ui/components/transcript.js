@@ -70,7 +70,9 @@ function Body({ text, lang, isNote }) {
   const body = html`<${MessageText} text=${text} lang=${lang} decorate=${isNote ? markMentions : undefined} />`;
   if (text.length <= FOLD_CHARACTERS && text.split("\n").length <= FOLD_LINES) return body;
   return html`<div class=${isOpen ? "" : "folded"}>${body}</div>
-    <button type="button" class="unfold" aria-expanded=${isOpen} onClick=${() => setOpen(!isOpen)}>${t(isOpen ? "showLess" : "showAll")}</button>`;
+    <button type="button" class="unfold" aria-expanded=${isOpen} onClick=${() => setOpen(!isOpen)}>
+      ${t(isOpen ? "showLess" : "showAll")}
+    </button>`;
 }
 
 /** @param {{name: string, text: string, lang: string, kind?: api.Author_Kind, wallMs?: Int64, delivery?: Delivery}} props */

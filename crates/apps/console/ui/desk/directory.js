@@ -14,7 +14,8 @@ import { SEARCH_DELAY_MS } from "./suggestions.js";
 /** @param {string} id @param {desk.Colleague} colleague @returns {Target} */
 function colleagueTarget(id, colleague) {
   const { displayName, team, site, available, online, agent } = colleague;
-  const detail = [colleague.role === "ROLE_SUPERVISOR" && t("supervisor"), team, site && connection.siteName(site)].filter(Boolean).join(" · ");
+  const role = colleague.role === "ROLE_SUPERVISOR" && t("supervisor");
+  const detail = [role, team, site && connection.siteName(site)].filter(Boolean).join(" · ");
   const state = agent ? t(available ? "available" : online ? "busy" : "offline") : "";
   return { id, name: displayName || id, detail, state, isAvailable: available, colleague };
 }

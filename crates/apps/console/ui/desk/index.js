@@ -46,8 +46,9 @@ function Placeholder() {
   if (!missingCells.value || !agent.value) return html`<${Loading} />`;
   if (conversations.value.length > 0) return html`<${Empty} icon="messages-square" title=${t("choose")} text=${t("chooseText")} />`;
   if (agent.value.status?.ready) return html`<${Empty} icon="inbox" tone="ok" title=${t("waiting")} text=${t("waitingText")} />`;
+  const goReady = () => setStatus({ ready: true, reason: "" }).catch(toastError);
   return html`<${Empty} icon="coffee" title=${t("youAreNotReady")} text=${t("youAreNotReadyText")}>
-    <button type="button" class="btn primary" onClick=${() => setStatus({ ready: true, reason: "" }).catch(toastError)}>${t("goReady")}</button>
+    <button type="button" class="btn primary" onClick=${goReady}>${t("goReady")}</button>
   <//>`;
 }
 
@@ -62,6 +63,6 @@ function Selection({ id }) {
 }
 
 export function Screen() {
-  useEffect(() => void (me().agent && !sessionError.value && logIn()), []);
+  useEffect(() => void (me().agent && !sessionError.value && logIn()), [me().agent]);
   return html`<main class="desk"><${Sidebar} /><${Selection} id=${openId()} /></main>`;
 }

@@ -2,7 +2,7 @@
 
 import { me } from "../app/session.js";
 import { icon } from "../components/icon.js";
-import { Empty, ErrorBanner, PartialBanner } from "../components/states.js";
+import { Empty, ErrorBanner, Loading, PartialBanner } from "../components/states.js";
 import { Avatar, plain } from "../components/text.js";
 import { connection } from "../lib/connection.js";
 import { duration, stopwatch } from "../lib/format.js";
@@ -14,6 +14,7 @@ import { inbox, inboxProblem, itemKey, needsAttention } from "./inbox.js";
 import { t } from "./messages.js";
 import { languageBadge } from "./offer.js";
 import { saved } from "./saved.js";
+import { sessionError } from "./session.js";
 import { conversations, findWork, missingCells, unreadCount } from "./store.js";
 import { STAGES, byRisk, customerName, excerpt, stageOf, waitingSinceMs } from "./work.js";
 
@@ -98,6 +99,7 @@ export function ConversationList() {
     </h2>`;
     return members.length > 0 ? [heading, ...members.map(workRow)] : [];
   });
+  if (groups.length === 0 && !missingCells.value) return me().agent && !sessionError.value ? html`<${Loading} />` : null;
   return html`<${PartialBanner} cells=${(missingCells.value ?? []).map((cell) => `c${cell}`)} />
     ${groups.length > 0 ? html`<div class="rows">${groups}</div>` : html`<p class="none muted">${t("noConversations")}</p>`}`;
 }

@@ -32,7 +32,7 @@ let typingUntilMs = 0;
  */
 function isTyping({ target, key }) {
   const isStray = target === document.body && Date.now() < typingUntilMs;
-  if (isStray || (target instanceof HTMLTextAreaElement && key !== "Escape")) typingUntilMs = Date.now() + TYPING_PAUSE_MS;
+  typingUntilMs = isStray || (target instanceof HTMLTextAreaElement && key !== "Escape") ? Date.now() + TYPING_PAUSE_MS : 0;
   return isStray || (target instanceof Element && !!target.closest("input, textarea, select, [role=menu]"));
 }
 

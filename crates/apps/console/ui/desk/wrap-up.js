@@ -21,7 +21,8 @@ const SUMMARY_CHARACTERS_MAX = 1_300;
 function Leftovers({ id }) {
   const text = [saved(id, "reply"), saved(id, "note")].filter((draft) => draft.trim()).join("\n");
   if (!text) return null;
-  return html`<${Field} as="textarea" rows="2" readonly dir="auto" label=${t("unsentDraft")} value=${text} error=${refusals.value[id]?.text} />`;
+  return html`<${Field} as="textarea" rows="2" readonly dir="auto" label=${t("unsentDraft")}
+    value=${text} error=${refusals.value[id]?.text} />`;
 }
 
 /** @param {{id: string}} props */
