@@ -24,6 +24,12 @@ async function submit(page, name) {
   await expect(page.getByRole("dialog")).toBeHidden();
 }
 
+/** Types at the end of the text editor, which is much faster than filling in the whole text. */
+async function append(page, text) {
+  await page.getByRole("textbox", { name: "Text editor" }).press("Control+End");
+  await page.keyboard.insertText(text);
+}
+
 async function activeRouting({ api }) {
   const { version, toml } = await api("ClusterService/GetRoutingConfig");
   return { version, toml, config: JSON.parse((await api("ConfigEditorService/EditRoutingConfig", { toml })).json) };
@@ -134,8 +140,9 @@ test("the text editor locates errors, keeps unsaved text and merges, and history
   const before = await activeRouting(cluster);
   await signIn(page, cluster.url, "admin", "/settings/editor");
   const editor = page.getByRole("textbox", { name: "Text editor" });
-  const invalid = `${before.toml}\n[queue.${queue}]\nwaiting_mx = 5\n`;
-  await editor.fill(invalid);
+  const addition = `\n[queue.${queue}]\nwaiting_mx = 5\n`;
+  const invalid = before.toml + addition;
+  await append(page, addition);
   await page.reload();
   await expect(editor).toHaveValue(invalid);
   await button(page, `Line ${invalid.split("\n").length - 1}, column 1`).click();
@@ -143,7 +150,9 @@ test("the text editor locates errors, keeps unsaved text and merges, and history
   expect(await editor.evaluate((area) => area.value.slice(area.selectionStart))).toBe("waiting_mx = 5\n");
   await expectAccessible(page, "settings-editor");
 
-  await editor.fill(invalid.replace("waiting_mx", "waiting_max"));
+  for (const _ of "waiting_m") await editor.press("ArrowRight");
+  await editor.press("a");
+  await expect(page.getByText("Valid", { exact: true })).toBeVisible();
   await changeElsewhere(cluster, ["site", "iad", "name"], "Ashburn");
   await button(page, "Review changes").click();
   await submit(page, "Continue from their version");
@@ -167,16 +176,16 @@ test("the text editor locates errors, keeps unsaved text and merges, and history
 test("comments survive the text editor and a form", async ({ page, cluster }) => {
   const queue = `notes-${newId().slice(0, 6)}`;
   const { toml } = await activeRouting(cluster);
-  const withLimit = (limit) => `${toml}\n# Ask Mia before you change this.\n[queue.${queue}]\nwaiting_max = ${limit} # per contract\n`;
+  const withLimit = (limit) => `\n# Ask Mia before you change this.\n[queue.${queue}]\nwaiting_max = ${limit} # per contract\n`;
   await signIn(page, cluster.url, "admin", "/settings/editor");
-  await page.getByRole("textbox", { name: "Text editor" }).fill(withLimit(5));
+  await append(page, withLimit(5));
   await button(page, "Review changes").click();
   await submit(page, "Apply");
   await page.goto(`${cluster.url}/settings/queues/${queue}`);
   await input(page, "Most customers waiting").fill("6");
   await button(page, "Review changes").click();
   await submit(page, "Apply");
-  expect((await activeRouting(cluster)).toml).toBe(withLimit(6));
+  expect((await activeRouting(cluster)).toml).toBe(toml + withLimit(6));
 });
 
 test("an admin manages users, keys and webhooks, and finds it in the audit log", async ({ page, cluster }) => {

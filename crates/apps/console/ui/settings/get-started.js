@@ -6,7 +6,7 @@ import { ErrorBanner, whenLoaded } from "../components/states.js";
 import { toastError } from "../components/toast.js";
 import { connection, newId } from "../lib/connection.js";
 import { useAction, useQuery } from "../lib/hooks.js";
-import { html } from "../lib/preact.js";
+import { html, useEffect } from "../lib/preact.js";
 import { Controls } from "./kit/controls.js";
 import { field, named, useDraft, valueAt } from "./kit/draft.js";
 import { Page } from "./kit/page.js";
@@ -126,7 +126,12 @@ function Checklist({ progress, reload }) {
 }
 
 export function GetStarted() {
-  const query = useQuery(loadProgress, [], REFRESH_MS);
+  const query = useQuery(loadProgress, []);
+  const isWaitingForSites = !!query.data && query.data.sites.length < SITES_MIN;
+  useEffect(() => {
+    const timer = isWaitingForSites ? setInterval(query.reload, REFRESH_MS) : undefined;
+    return () => clearInterval(timer);
+  }, [isWaitingForSites]);
   return html`<${Page} title=${t("getStarted")}>
     ${whenLoaded(query, (progress) => html`<${Checklist} progress=${progress} reload=${query.reload} />`)}
   <//>`;

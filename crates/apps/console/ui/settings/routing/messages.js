@@ -43,6 +43,7 @@ export const t = translator({
   conflictTitle: { en: "Another person changed the configuration", de: "Eine andere Person hat die Konfiguration geändert", "zh-Hans": "其他人已修改配置", "zh-Hant": "其他人已修改設定" },
   description: { en: "Description", de: "Beschreibung", "zh-Hans": "描述", "zh-Hant": "說明" },
   details: { en: "Details", de: "Details", "zh-Hans": "详情", "zh-Hant": "詳細資料" },
+  didYouMean: { en: "{message}. Did you mean “{suggestion}”?", de: "{message}. Meinten Sie „{suggestion}“?", "zh-Hans": "{message}。您是指“{suggestion}”吗？", "zh-Hant": "{message}。您是指「{suggestion}」嗎？" },
   diff: { en: "Changed lines", de: "Geänderte Zeilen", "zh-Hans": "更改的行", "zh-Hant": "變更的行" },
   discardText: { en: "The editor returns to the active version.", de: "Der Editor kehrt zur aktiven Version zurück.", "zh-Hans": "编辑器将恢复为当前版本。", "zh-Hant": "編輯器將還原為目前版本。" },
   discardTitle: { en: "Discard your changes?", de: "Ihre Änderungen verwerfen?", "zh-Hans": "放弃您的更改？", "zh-Hant": "要捨棄您的變更嗎？" },

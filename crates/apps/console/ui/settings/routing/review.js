@@ -45,7 +45,7 @@ export function Diff({ before, after }) {
 
 /** @param {api.ValidationError} error */
 export function describeError({ message, suggestion }) {
-  return suggestion ? `${message} (${suggestion})` : message;
+  return suggestion ? t("didYouMean", { message, suggestion }) : message;
 }
 
 /** @param {{tone: "bad" | "warn" | "accent", title: string, lines: string[]}} props */

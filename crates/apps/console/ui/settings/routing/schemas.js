@@ -74,7 +74,7 @@ function lastOverflowStep(queue) {
 
 /** @type {Schema["groups"]} */
 function queueGroups(config, queue) {
-  const text = (/** @type {string} */ key, /** @type {Key} */ label, hint = "") => field(["texts", key], t(label), { kind: "textarea", hint });
+  const text = (/** @type {string} */ key, /** @type {Key} */ label, hint = "") => field(["texts", key], t(label), { kind: "textarea", hint, attributes: { rows: 2 } });
   return [
     { title: t("routing"), text: t("routingText"), fields: [
       keyword(queue, "strategy", "strategy", STRATEGIES),
