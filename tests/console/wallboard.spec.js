@@ -15,6 +15,7 @@ const test = base.extend({
   /** A cluster of three processes for this test alone. */
   processes: async ({}, use) => {
     const cluster = await startProcesses({ sites: ["sha", "fra", "iad"], routing: SAMPLE_ROUTING });
+    await cluster.api("UserService/AddUser", { requestId: newId(), name: "root", role: "ROLE_ADMIN", password: PASSWORD });
     await use(cluster);
     await cluster.stop();
   },
@@ -59,7 +60,7 @@ async function serveAndRate({ api }, team, score) {
 
 test("the figures equal the API's, and a supervisor acts on the alerts", async ({ page, cluster, ended }) => {
   const { api, url } = cluster;
-  const team = await createTeam(cluster, { queueOptions: "" });
+  const team = await createTeam(cluster, { queueOptions: 'wrap_up = "none"' });
   const queueView = async () => (await api("SupervisorService/GetQueue", { queue: team.queue })).queue;
   const ada = async () => (await api("SupervisorService/GetAgent", { agent: team.agent })).agent;
   const [queueRow, adaRow] = [rowOf(page, "Queues", team.queue), rowOf(page, "Agents", "Ada Lovelace")];
@@ -142,6 +143,7 @@ test("the figures equal the API's, and a supervisor acts on the alerts", async (
     await expectAccessible(page, "wallboard-skills");
     await confirm(page, "Change skills");
     expect((await ada()).skills).toEqual({ travel: 3, [team.queue.replace("queue", "skill")]: 5 });
+    await expect(adaRow.getByRole("cell").nth(3)).toHaveText("0");
     await chooseAction(page, "Ada Lovelace", "Change status");
     await confirm(page, "Change status");
     await expect(adaRow.getByRole("cell").nth(3)).toHaveText("2");
@@ -154,7 +156,7 @@ test("the figures equal the API's, and a supervisor acts on the alerts", async (
 
   await test.step("sign the agent out", async () => {
     await chooseAction(page, "Ada Lovelace", "Sign out");
-    await expect(page.getByRole("dialog")).toContainText("2 conversations return to their queues");
+    await expect(page.getByRole("dialog")).toContainText("open conversations return to their queues");
     await confirm(page, "Sign out");
     await expect(region(page, "Agents")).toContainText("0 of 3 signed in");
     expect([(await ada()).session, (await queueView()).waiting]).toEqual(["0", 2]);

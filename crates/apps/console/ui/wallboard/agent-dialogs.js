@@ -3,6 +3,7 @@
 import { Dialog, ReasonField } from "../components/dialog.js";
 import { Field } from "../components/field.js";
 import { toast } from "../components/toast.js";
+import { choiceLabel } from "../desk/catalog.js";
 import { connection, newId } from "../lib/connection.js";
 import { html, useState } from "../lib/preact.js";
 import { nameOf } from "./agent-state.js";
@@ -10,14 +11,12 @@ import { t } from "./messages.js";
 
 /** @typedef {{agent: api.AgentSummary, agents: api.AgentSummary[], reasons: desk.Choice[], onClose: () => void}} Props */
 
-const DEFAULT_REASONS = /** @type {const} */ (["break", "lunch", "training", "meeting", "back-office"]);
 /** The value of the ready status in the form. It is not a valid reason code. */
 const READY = "READY";
 
 /** Returns the text of a not-ready reason. @param {string} code @param {desk.Choice[]} reasons */
 export function reasonLabel(code, reasons) {
-  const known = DEFAULT_REASONS.find((each) => each === code);
-  return reasons.find((choice) => choice.code === code)?.label || (known ? t(known) : code);
+  return choiceLabel(reasons.find((choice) => choice.code === code) ?? { code, label: "" });
 }
 
 /** @param {Props} props */
@@ -34,7 +33,7 @@ export function StatusDialog({ agent, reasons, onClose }) {
   return html`<${Dialog} title=${t("statusTitle", { name })} description=${t("statusText")} submitLabel=${t("changeStatus")} onSubmit=${submit} onClose=${onClose}>
     <${Field} as="select" label=${t("newStatus")} name="status" hint=${hint}>
       ${canSetReady && html`<option value=${READY}>${t("ready")}</option>`}
-      ${reasons.map(({ code }) => html`<option value=${code}>${t("notReadyBecause", { reason: reasonLabel(code, reasons) })}</option>`)}
+      ${reasons.map((choice) => html`<option value=${choice.code}>${t("notReadyBecause", { reason: choiceLabel(choice) })}</option>`)}
       <option value="">${t("notReady")}</option>
     <//>
     <${ReasonField} />
@@ -74,7 +73,7 @@ export function SignOutDialog({ agent, onClose }) {
     await connection.call("SupervisorService/SignOutAgent", { requestId: newId(), agent: agent.agent, reason });
     toast(t("signedOut", { name }));
   }
-  const description = t(agent.conversations > 0 ? "signOutBusyText" : "signOutText", { count: agent.conversations });
+  const description = t(agent.conversations > 0 ? "signOutBusyText" : "signOutText");
   return html`<${Dialog} danger title=${t("signOutTitle", { name })} description=${description} submitLabel=${t("signOut")} onSubmit=${submit} onClose=${onClose}>
     <${ReasonField} />
   <//>`;
