@@ -60,7 +60,7 @@ async function serveAndRate({ api }, team, score) {
 
 test("the figures equal the API's, and a supervisor acts on the alerts", async ({ page, cluster, ended }) => {
   const { api, url } = cluster;
-  const team = await createTeam(cluster, { queueOptions: 'wrap_up = "none"' });
+  const team = await createTeam(cluster, { queueOptions: 'wrap_up = "on-request"' });
   const queueView = async () => (await api("SupervisorService/GetQueue", { queue: team.queue })).queue;
   const ada = async () => (await api("SupervisorService/GetAgent", { agent: team.agent })).agent;
   const [queueRow, adaRow] = [rowOf(page, "Queues", team.queue), rowOf(page, "Agents", "Ada Lovelace")];
