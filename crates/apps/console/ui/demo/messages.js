@@ -11,7 +11,7 @@ export const t = translator({
     "zh-Hans": "工作台会在新标签页中打开。将状态设为“就绪”，然后接受会话。",
     "zh-Hant": "工作台會在新分頁中開啟。將狀態設為「就緒」，然後接受對話。",
   },
-  answerTitle: { en: "Answer as an agent", de: "Als Agent antworten", "zh-Hans": "以坐席身份回复", "zh-Hant": "以客服人員身分回覆" },
+  answerTitle: { en: "Answer as an agent", de: "Als Agent antworten", "zh-Hans": "以客服身份回复", "zh-Hant": "以客服人員身分回覆" },
   askUs: { en: "Ask a travel advisor", de: "Jetzt beraten lassen", "zh-Hans": "咨询旅行顾问", "zh-Hant": "洽詢旅遊顧問" },
   backIn: { en: "Back in {time}", de: "Zurück in {time}", "zh-Hans": "{time} 后恢复", "zh-Hant": "{time} 後恢復" },
   bringBack: { en: "Bring Frankfurt back", de: "Frankfurt zurückholen", "zh-Hans": "恢复法兰克福", "zh-Hant": "恢復法蘭克福" },

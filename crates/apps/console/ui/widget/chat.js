@@ -20,7 +20,7 @@ function Announcement({ text }) {
   const [spoken, setSpoken] = useState({ text: "", atMs: 0 });
   useEffect(() => {
     if (text === spoken.text) return undefined;
-    const timer = setTimeout(() => setSpoken({ text, atMs: Date.now() }), spoken.atMs + ANNOUNCE_INTERVAL_MS - Date.now());
+    const timer = setTimeout(() => setSpoken({ text, atMs: Date.now() }), Math.max(0, spoken.atMs + ANNOUNCE_INTERVAL_MS - Date.now()));
     return () => clearTimeout(timer);
   }, [text]);
   return html`<p class="sr" role="status">${spoken.text}</p>`;
