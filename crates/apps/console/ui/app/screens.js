@@ -29,8 +29,8 @@ export const SCREENS = [
   { name: "settings", icon: "settings", role: "ROLE_AGENT", load: () => import("../settings/index.js") },
 ];
 
-/** The screens that have loaded, by name. */
-export const modules = signal(/** @type {Record<string, ScreenModule>} */ ({}));
+/** The screens that have loaded, by name. A screen whose files could not be fetched is null. */
+export const modules = signal(/** @type {Record<string, ScreenModule | null>} */ ({}));
 
 /** Returns the screen on which the user starts. */
 export function homeScreen() {
@@ -41,8 +41,8 @@ export function homeScreen() {
 export async function loadScreens(first) {
   /** @param {Screen} screen */
   async function load(screen) {
-    const module = await screen.load();
-    module.start?.();
+    const module = await screen.load().catch((error) => (console.error(error), null));
+    module?.start?.();
     modules.value = { ...modules.value, [screen.name]: module };
   }
   const allowed = SCREENS.filter((screen) => hasRole(screen.role));

@@ -60,6 +60,13 @@ function Rail({ current }) {
   </nav>`;
 }
 
+/** A browser does not fetch a module again after a failure, so this offers a reload from a node that answers. */
+function NotLoaded() {
+  return html`<${Empty} icon="unplug" tone="bad" title=${common("loadFailed")}>
+    <a class="btn" href=${connection.url.value + location.pathname + location.search}>${common("retry")}</a>
+  <//>`;
+}
+
 /** @param {{screen: import("./screens.js").Screen}} props */
 function CurrentScreen({ screen }) {
   const module = modules.value[screen.name];
@@ -67,7 +74,7 @@ function CurrentScreen({ screen }) {
   return html`<main class="page">
     <header class="bar"><h1>${t(screen.name)}</h1></header>
     ${hasRole(screen.role)
-      ? html`<${Loading} />`
+      ? html`<${module === null ? NotLoaded : Loading} />`
       : html`<${Empty} icon="lock" tone="neutral" title=${common("notPermitted")} text=${t("needsRole", { role: t(screen.role) })} />`}
   </main>`;
 }
