@@ -307,7 +307,7 @@ test("missed offers and a late first reply are explained in the agent's language
   await expect(page.getByRole("alert")).toBeHidden();
 });
 
-test("stray typing runs no shortcuts, and a user without an agent is told why", async ({ page, newPerson, cluster, team }) => {
+test("stray typing runs no shortcuts, and a user without an agent gets an explanation", async ({ page, newPerson, cluster, team }) => {
   const { api, conversationId } = await startChat(page, cluster, team);
   await page.clock.setFixedTime(Date.now());
   await page.keyboard.type("Is there anything else");

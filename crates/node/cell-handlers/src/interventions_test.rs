@@ -180,8 +180,8 @@ async fn transfer_to_a_site_needs_an_available_agent_and_is_idempotent() {
     let node = TestCell::start().await;
     let (_ana, id) = assigned_to_ana(&node).await;
     let mia = supervisor(&[], &[]);
-    let (unknown, nobody) = (ErrorReason::FieldInvalid, ErrorReason::AgentNotReady);
-    for (site, reason) in [("mars", unknown), ("fra", nobody)] {
+    let (unknown, no_agent) = (ErrorReason::FieldInvalid, ErrorReason::AgentNotReady);
+    for (site, reason) in [("mars", unknown), ("fra", no_agent)] {
         assert_eq!(refusal(&node, &mia, to_site(&id, site)).await, Some(reason));
     }
     let mut bo = TestAgent::log_in(&node, "bo", "desk").await;

@@ -72,7 +72,7 @@ pub(crate) fn figures_of(rows: &[NamedFigures], name: &str) -> Figures {
     row.and_then(|row| row.figures).unwrap_or_default()
 }
 
-/// Returns the thresholds in force and their version.
+/// Returns the active thresholds and their version.
 pub(crate) fn thresholds(stored: Option<&Stored<Settings>>) -> (Thresholds, u64) {
     let settings = stored.map(|stored| stored.value).unwrap_or_default();
     let thresholds = settings.thresholds.unwrap_or(DEFAULT_THRESHOLDS);

@@ -15,7 +15,7 @@ import { stageOf } from "./work.js";
 
 /** @typedef {import("./outbox.js").Mode} Mode */
 
-/** How often the customer is told that the agent is still typing, and the pause after which that ends. */
+/** How often the customer is notified that the agent is still typing, and the pause after which that ends. */
 const TYPING_MS = 3_000;
 
 /** Returns a function that reports whether the agent is typing a reply. @param {string} id */

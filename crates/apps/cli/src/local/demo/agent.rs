@@ -1,6 +1,6 @@
 //! A simulated agent, who takes breaks, accepts offers and plays the dialogues.
 //!
-//! The agent accepts simulated customers, and visitors whom a person has transferred from the demo
+//! The agent accepts simulated customers, and visitors that a person has transferred from the demo
 //! page's queue. Other offers expire, which leaves them to the agents that people sign in as.
 
 use std::time::Duration;

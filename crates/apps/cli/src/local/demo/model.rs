@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn agents_of_sample_users_are_not_simulated() {
+    fn agents_of_sample_users_are_left_to_people() {
         for user in auth::SAMPLE_USERS {
             assert!(ROSTER.iter().all(|member| member.agent != user.agent));
         }

@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn simulated_people_and_sample_users_match_the_configuration() {
+    fn demo_people_and_sample_users_match_the_configuration() {
         let config = config();
         for member in &ROSTER {
             let site = config["agent"][member.agent]["site"].as_str();

@@ -227,7 +227,7 @@ pub const DIALOGUES: &[DemoDialogue] = &[
     },
 ];
 
-/// What a simulated agent says to a visitor whom a person has transferred to them.
+/// What a simulated agent says to a transferred visitor.
 pub const TRANSFERRED_VISITOR: &[Turn] = &[
     (
         Agent,
