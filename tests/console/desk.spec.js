@@ -7,6 +7,7 @@ import { HOSTILE, PASSWORD, createTeam, expect, expectAccessible, newId, signIn,
 const button = (page, name) => page.getByRole("button", { name, exact: true });
 const textbox = (page, name) => page.getByRole("textbox", { name, exact: true });
 const rows = (page) => page.getByRole("tabpanel", { name: "Mine" }).getByRole("link");
+const capacity = (page) => page.locator(".load .num");
 const say = ({ api, conversationId }, text) => api("ConversationService/Send", { requestId: newId(), conversationId, text });
 
 /** Returns the messages from agents that a customer can read. */
@@ -41,6 +42,7 @@ test("an agent handles a conversation from offer to wrap-up by keyboard", async 
   await expect(page).toHaveTitle(/^\(1\) Desk/);
   await page.keyboard.press("y");
   await expect(textbox(page, "Reply")).toBeFocused();
+  await expect(capacity(page)).toHaveText(/^[1-9]\d* \//);
 
   await test.step("a canned reply is not sent until its variables are filled in", async () => {
     await page.keyboard.type(`/${canned.shortcut}`);
@@ -73,6 +75,7 @@ test("an agent handles a conversation from offer to wrap-up by keyboard", async 
     await page.keyboard.press("Escape");
     await page.keyboard.press("h");
     await expect(page.getByRole("heading", { name: "On hold · 1" })).toBeVisible();
+    await expect(capacity(page)).toHaveText(/^0 \//);
     await page.keyboard.press("r");
     await page.keyboard.type("Your room is guaranteed.\n");
     await expect(page.getByRole("alert")).toHaveText("Not sent. This conversation is on hold. Resume it to reply.");

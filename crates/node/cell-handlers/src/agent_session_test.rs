@@ -333,6 +333,41 @@ async fn unary_close_can_request_wrap_up() {
     until!(ana.next(), AgentResponse::Summary(summary) if summary.state() == ConversationState::WrapUp);
 }
 
+/// Returns the used units and the number of conversations in the next agent summary.
+async fn next_load(ana: &mut TestAgent) -> (u32, u32) {
+    until!(ana.next(), AgentResponse::Agent(agent) => (agent.used_units, agent.conversations))
+}
+
+#[tokio::test(start_paused = true)]
+async fn agent_summary_follows_offer_hold_and_resume() {
+    let node = TestCell::start().await;
+    let mut ana = TestAgent::log_in(&node, "ana", "d1").await;
+    until!(ana.next(), AgentResponse::SnapshotComplete(_));
+    let opened = open_conversation(&node, "o1", "li", "hello").await;
+    let offer = until!(ana.next(), AgentResponse::Offer(offer) => offer);
+    let busy = next_load(&mut ana).await;
+    assert!(busy.0 > 0 && busy.1 == 1, "{busy:?}");
+    ana.accept("a1", &offer);
+    let assigned = until!(ana.next(), AgentResponse::Conversation(assigned) => assigned);
+    let owner_epoch = assigned.conversation.expect("a summary").owner_epoch;
+    ana.send_action(Action::Hold(HoldConversationRequest {
+        request_id: "h1".into(),
+        conversation_id: opened.conversation_id.clone(),
+        owner_epoch,
+        ..Default::default()
+    }));
+    let held = until!(ana.next(), AgentResponse::Summary(summary)
+        if summary.state() == ConversationState::OnHold => summary);
+    assert_eq!(next_load(&mut ana).await.0, 0);
+    ana.send_action(Action::Resume(ResumeConversationRequest {
+        request_id: "r1".into(),
+        conversation_id: opened.conversation_id,
+        owner_epoch: held.owner_epoch,
+        ..Default::default()
+    }));
+    assert_eq!(next_load(&mut ana).await, busy);
+}
+
 /// Sets or clears the status that takes effect after the agent's current conversations, and returns
 /// the next agent summary on the stream.
 async fn set_next_status(

@@ -240,9 +240,6 @@ impl AgentSessionView {
             Event::AgentChanged { agent } if agent.name == self.agent => {
                 return self.on_agent_changed(state, out);
             }
-            Event::ReservationAnswered { .. } if self.session.is_some() => {
-                out.extend(self.agent_summary_if_changed(state));
-            }
             Event::Warned {
                 conversation,
                 warning,
@@ -262,6 +259,9 @@ impl AgentSessionView {
                 self.on_conversation_changed(state, *conversation, out)
             }
             _ => {}
+        }
+        if self.session.is_some() && may_change_load(event) {
+            out.extend(self.agent_summary_if_changed(state));
         }
         Ok(())
     }
@@ -517,6 +517,19 @@ impl AgentSessionView {
             outcome: outcome.into(),
         }));
     }
+}
+
+/// Returns true if the event can change an agent's used units or number of conversations. The
+/// release of a reservation and the end of a detached wrap-up arrive as `AgentChanged` instead.
+fn may_change_load(event: &Event) -> bool {
+    matches!(
+        event,
+        Event::OfferMade(_)
+            | Event::OfferEnded { .. }
+            | Event::OwnerChanged { .. }
+            | Event::PhaseChanged { .. }
+            | Event::ReservationAnswered { .. }
+    )
 }
 
 /// Returns the summary without its time-dependent fields, for detecting changes.
