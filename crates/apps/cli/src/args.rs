@@ -517,7 +517,7 @@ pub enum ConversationCommand {
     Whisper(ConversationMessageArgs),
     /// Send a message that both the customer and the agent see.
     Barge(ConversationMessageArgs),
-    /// Offer a conversation to your own agent, who must be signed in and ready.
+    /// Offer a conversation to your own agent, who must be signed in but need not be ready.
     TakeOver(ConversationActionArgs),
     /// Transfer a conversation to a queue, an agent or a site.
     Transfer(TransferArgs),

@@ -729,6 +729,9 @@ pub struct AgentTarget {
     /// The agent's cell, if the agent is remote. That cell has confirmed that the agent can take
     /// the conversation.
     pub cell: Option<CellId>,
+    /// Whether a supervisor is taking the conversation over for their own agent, who then need not
+    /// be ready or skilled. Set only on a transfer that does not wait.
+    pub take_over: bool,
 }
 
 impl AgentTarget {
@@ -738,6 +741,7 @@ impl AgentTarget {
             agent,
             wait,
             cell: None,
+            take_over: false,
         }
     }
 

@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::idempotency::IdempotencyRecord;
 use super::items::{self, Items};
 use super::refusal::Refusal;
-use super::routing_decisions::RoutingDecision;
+use super::routing_decisions::{RoutingDecision, RoutingDirective};
 use super::transcript::{Author, HoldReason, Item, ItemKind, RemarkItem};
 use types::ids::{
     AccountId, AgentId, CellTime, ChannelId, ConversationId, CustomerKey, LanguageId, LogIndex,
@@ -599,6 +599,24 @@ impl Conversation {
             Phase::Queued(waiting) => waiting.exclusive_agent(),
             _ => None,
         }
+    }
+
+    /// Returns the supervisor's directive while the conversation is offered to, or waits for, an
+    /// agent who is taking it over.
+    pub(crate) fn pending_take_over(&self) -> Option<&RoutingDirective> {
+        let (agent, since) = match &self.phase {
+            Phase::Offered(offered) => (&offered.to.first()?.agent, offered.made_at),
+            Phase::Queued(Waiting {
+                prefer: Some(agent),
+                exclusivity: Exclusivity::For { since, .. },
+            }) => (agent, *since),
+            _ => return None,
+        };
+        let mut newest_first = self.routing_decisions.iter().rev();
+        let last = newest_first.find(|decision| decision.chosen.is_some())?;
+        let is_current = last.chosen.as_ref() == Some(agent) && last.at == since;
+        let directive = last.directive.as_deref();
+        directive.filter(|directive| directive.take_over && is_current)
     }
 
     /// Returns true if the conversation is queued and not quarantined (frozen after it caused a

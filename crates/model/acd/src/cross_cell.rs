@@ -225,6 +225,9 @@ pub struct Reservation {
     /// Whether the reservation was made for wrap-up after a hold, and so may exceed the agent's
     /// capacity.
     pub for_wrap_up: bool,
+    /// Whether the agent is taking the conversation over, and so need not be ready or skilled.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub for_take_over: bool,
 }
 
 /// The criteria that a remote agent must meet to serve a conversation.
@@ -311,6 +314,9 @@ pub enum AgentSelector {
     /// The agent who owes wrap-up for a conversation that left them while on hold. Their capacity
     /// is reserved even if it is exhausted.
     WrapUp(AgentId),
+    /// The agent who is taking the conversation over. They need not be ready or skilled, and the
+    /// request never waits for them.
+    TakeOver(AgentId),
 }
 
 /// The reply of the agent's cell to a remote agent request.
@@ -732,6 +738,9 @@ impl State {
         let conversation = self.conversations.get(&claim.conversation)?;
         let selector = match (only_agent, conversation.is_waiting()) {
             (None, _) => AgentSelector::Any,
+            (Some(agent), true) if conversation.pending_take_over().is_some() => {
+                AgentSelector::TakeOver(agent.clone())
+            }
             (Some(agent), true) => AgentSelector::Named(agent.clone()),
             (Some(agent), false) if conversation.is_due_to_resume() => {
                 AgentSelector::Returning(agent.clone())

@@ -105,7 +105,7 @@ pub(crate) fn hash_transfer(transfer: &Transfer) -> u64 {
     let fingerprint = match &transfer.target {
         // The agent's cell is excluded, because it may differ when the request is retried.
         TransferTarget::Agent(to) => fingerprint
-            .number(1)
+            .number(if to.take_over { 3 } else { 1 })
             .text(to.agent.as_str())
             .number(u64::from(to.wait)),
         TransferTarget::Queue(queue) => fingerprint.number(2).text(queue.as_str()),

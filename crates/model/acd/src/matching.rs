@@ -203,6 +203,7 @@ impl State {
             since: self.meta.now,
             alternatives: Arc::new(alternatives),
             for_wrap_up: false,
+            for_take_over: false,
         })
     }
 

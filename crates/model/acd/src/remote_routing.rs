@@ -124,7 +124,8 @@ impl State {
     /// and have no pending request, each with that agent.
     ///
     /// The agent may be signed in to another cell. Only the head of each personal queue is
-    /// returned, so that later conversations cannot overtake it.
+    /// returned, so that later conversations cannot overtake it. A take-over goes first, because
+    /// the head may be waiting for the agent to become ready.
     pub fn remote_candidates_by_agent(&self, limit: usize) -> Vec<(ConversationId, AgentId)> {
         let kept = self.indexes.personal_queues.iter().filter(|name| {
             let agent = self.agents.get(*name);
@@ -132,12 +133,14 @@ impl State {
         });
         let kept = kept.filter_map(|name| Some((name, self.indexes.agents.get(name)?)));
         let heads = kept.filter_map(|(name, index)| {
-            let mut line = index.personal_queue.iter();
-            let first = line.find_map(|key| {
-                let conversation = self.conversations.get(&key.index)?;
-                let waits = self.needs_agent(conversation, Some(name));
-                waits.then_some(conversation.id)
-            })?;
+            let line = index.personal_queue.iter();
+            let line = line.filter_map(|key| self.conversations.get(&key.index));
+            let mut line = line.filter(|found| self.needs_agent(found, Some(name)));
+            let head = line.next()?;
+            let take_over = line
+                .take(SCAN_MAX)
+                .find(|found| found.pending_take_over().is_some());
+            let first = take_over.unwrap_or(head).id;
             (!self.has_pending_request(first.index)).then(|| (first, name.clone()))
         });
         heads.take(limit).collect()

@@ -185,6 +185,9 @@ pub struct RoutingDirective {
     pub reason: Box<str>,
     /// The queue that the conversation was moved to, if any.
     pub to: Option<QueueId>,
+    /// Whether a supervisor took the conversation over for their own agent.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub take_over: bool,
 }
 
 /// The record of one routing decision.

@@ -181,10 +181,17 @@ fn set_statuses() -> impl Strategy<Value = SetStatus> {
 
 fn transfers() -> impl Strategy<Value = Transfer> {
     let target = prop_oneof![
-        (names(), any::<bool>(), any::<Option<u32>>()).prop_map(|(agent, wait, cell)| {
-            let cell = cell.map(CellId);
-            TransferTarget::Agent(AgentTarget { agent, wait, cell })
-        }),
+        (names(), any::<(bool, bool, Option<u32>)>()).prop_map(
+            |(agent, (wait, take_over, cell))| {
+                let cell = cell.map(CellId);
+                TransferTarget::Agent(AgentTarget {
+                    agent,
+                    wait,
+                    cell,
+                    take_over,
+                })
+            }
+        ),
         names().prop_map(TransferTarget::Queue),
     ];
     (owner_actions(), target, proptest::option::of(bodies())).prop_map(|(action, target, note)| {
@@ -683,6 +690,7 @@ fn agent_requirements() -> impl Strategy<Value = RemoteAgentCriteria> {
         names().prop_map(AgentSelector::Owner),
         names().prop_map(AgentSelector::Returning),
         names().prop_map(AgentSelector::WrapUp),
+        names().prop_map(AgentSelector::TakeOver),
     ];
     let selector = (selector, proptest::option::of(names()), vec(names(), 0..4));
     let position = (priorities(), any::<u64>());

@@ -99,6 +99,10 @@ mod tests {
     #[test]
     fn only_web_and_app_channels_admit_anonymous_visitors() {
         assert!(["web", "app", "web-demo"].into_iter().all(admits_anonymous));
-        assert!(!["email", "webinar", "sms-web"].into_iter().any(admits_anonymous));
+        assert!(
+            !["email", "webinar", "sms-web"]
+                .into_iter()
+                .any(admits_anonymous)
+        );
     }
 }

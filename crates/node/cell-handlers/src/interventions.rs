@@ -128,7 +128,10 @@ impl LeaderHandler {
                 "your account does not work as an agent; ask an admin to give it one",
             ));
         }
-        let own = AgentTarget::new(convert::agent_name(&principal.agent)?, false);
+        let own = AgentTarget {
+            take_over: true,
+            ..AgentTarget::new(convert::agent_name(&principal.agent)?, false)
+        };
         let transfer = Transfer {
             conversation,
             request_id: validate::parse_request_id(&request.request_id)?,

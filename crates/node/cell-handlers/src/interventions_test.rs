@@ -167,6 +167,12 @@ async fn take_over_needs_an_own_agent_and_offers_them_the_conversation() {
     let signed_out = Some(ErrorReason::AgentNotLoggedIn);
     assert_eq!(refusal(&node, &mia, take_over(&id)).await, signed_out);
     let mut bo = TestAgent::log_in(&node, "bo", "desk").await;
+    bo.send_action(Action::SetStatus(SetStatusRequest {
+        request_id: "away".into(),
+        status: Some(AgentStatus::default()),
+        ..Default::default()
+    }));
+    until!(bo.next(), AgentResponse::Done(done) if done.request_id == "away");
     for _ in 0..2 {
         assert_eq!(refusal(&node, &mia, take_over(&id)).await, None);
     }

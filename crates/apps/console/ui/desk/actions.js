@@ -12,7 +12,7 @@ import { t } from "./messages.js";
 import { drained, enqueue, setRefusal, unsent } from "./outbox.js";
 import { forgetSaved, hasDraft, saved, setSaved } from "./saved.js";
 import { act, requireSession } from "./session.js";
-import { agent, conversations, findWork, offers, until } from "./store.js";
+import { conversations, findWork, offers, until } from "./store.js";
 import { byRisk, hasEnded, stageOf } from "./work.js";
 
 /** @typedef {import("./work.js").Work} Work */
@@ -60,17 +60,10 @@ export function decline({ offerId }) {
 export async function takeOver(conversationId, reason) {
   if (!me().agent) throw new ApiError({ message: t("noAgentText") });
   await requireSession();
-  // Only a ready agent can take over, so a supervisor who is not ready becomes ready just for this.
-  const status = agent.peek()?.status ?? { ready: false, reason: "" };
-  if (!status.ready) await act("AgentService/SetStatus", { requestId: newId(), status: { ready: true } });
-  try {
-    await connection.call("SupervisorService/TakeOver", { requestId: newId(), conversationId, reason });
-    const offer = await until(() => offers.value.find(({ conversation }) => conversation?.conversationId === conversationId));
-    if (!offer) throw new ApiError({ message: t("OFFER_ENDED") });
-    await accept(offer);
-  } finally {
-    if (!status.ready) await setStatus(status);
-  }
+  await connection.call("SupervisorService/TakeOver", { requestId: newId(), conversationId, reason });
+  const offer = await until(() => offers.value.find(({ conversation }) => conversation?.conversationId === conversationId));
+  if (!offer) throw new ApiError({ message: t("OFFER_ENDED") });
+  await accept(offer);
 }
 
 /** @param {Work} work */

@@ -122,9 +122,9 @@ impl State {
         let record = self.agents.get(&slot.agent);
         record.is_none_or(|record| {
             let is_alive = record.lease == LeaseState::Alive && !record.is_off_shift();
-            let may_be_offered = record.status == AgentStatus::Ready
-                && !record.retired
+            let is_eligible = record.status == AgentStatus::Ready
                 && self.is_skilled_for(&record.profile, &slot.queue);
+            let may_be_offered = !record.retired && (is_eligible || slot.for_take_over);
             record.session != Some(slot.session) || !is_alive || !may_be_offered
         })
     }

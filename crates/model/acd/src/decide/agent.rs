@@ -3,7 +3,9 @@
 //! Invariants: reconnecting never changes a not-ready status to ready, and a device with a stale
 //! session is refused. Agent leases are handled in `lease`.
 
-use super::lease::{end_session, mark_alive, release_waiting, rescind_offers, withdraw_unskilled};
+use super::lease::{
+    end_session, mark_alive, release_waiting, withdraw_not_ready, withdraw_unskilled,
+};
 use super::{RETRY_MS, check_length, check_session, clear_missed_offers};
 use crate::agent::{AssignmentOverride, DEVICES_MAX, StatusOverride};
 use crate::command::{
@@ -361,7 +363,7 @@ fn apply_status(
         agent.set_status(intent.clone(), supervisor_override, now);
     }
     if *intent != AgentStatus::Ready {
-        rescind_offers(batch, &[name]);
+        withdraw_not_ready(batch, name);
         release_waiting(batch, name, super::lease::ReleaseScope::TimeLimited);
     }
 }

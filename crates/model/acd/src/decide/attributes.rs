@@ -64,6 +64,7 @@ pub(super) fn record_unknown(batch: &mut EventBatch<'_>, conversation: &Conversa
         by: Author::System,
         reason: format!("{}{more}", named.join(", ")).into(),
         to: None,
+        take_over: false,
     };
     batch.record_decision(
         conversation,

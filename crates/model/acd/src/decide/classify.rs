@@ -177,6 +177,7 @@ fn system_order(why: &str, to: Option<&QueueId>) -> Box<RoutingDirective> {
         by: Author::System,
         reason: why.into(),
         to: to.cloned(),
+        take_over: false,
     })
 }
 

@@ -236,7 +236,7 @@ fn use_reservation(
         simultaneous: Vec::new(),
         method: RoutingMethod::RemoteCell(offer.agent_cell),
         alternatives: others.clone(),
-        directive: None,
+        directive: conversation.pending_take_over().cloned().map(Box::new),
         remote_request: Some(offer),
         selection,
     };
@@ -475,6 +475,9 @@ fn select_reservation(state: &State, asked: &Reserve) -> Result<Option<Reservati
         AgentSelector::Owner(name) => select_named_agent(state, name, |agent| {
             state.check_can_resume(agent, needs.work()).ok()
         }),
+        AgentSelector::TakeOver(name) => select_named_agent(state, name, |agent| {
+            state.check_can_take_over(agent, needs.work()).ok()
+        }),
     };
     Ok(chosen.and_then(|(agent, units, others)| {
         Some(Reservation {
@@ -487,6 +490,7 @@ fn select_reservation(state: &State, asked: &Reserve) -> Result<Option<Reservati
             since: state.meta.now,
             alternatives: Arc::new(others),
             for_wrap_up,
+            for_take_over: matches!(needs.selector, AgentSelector::TakeOver(_)),
         })
     }))
 }
@@ -516,7 +520,7 @@ fn select_named_agent<'s>(
 fn is_target_present(state: &State, needs: &RemoteAgentCriteria) -> bool {
     match &needs.selector {
         AgentSelector::Any => true,
-        AgentSelector::WrapUp(_) => false,
+        AgentSelector::WrapUp(_) | AgentSelector::TakeOver(_) => false,
         AgentSelector::Named(_) => state.may_become_available(needs),
         AgentSelector::Owner(name) | AgentSelector::Returning(name) => state
             .agents

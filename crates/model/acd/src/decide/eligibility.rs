@@ -3,7 +3,8 @@
 //! Invariant: every path that picks an agent by name uses `State::check_can_take`: transfers,
 //! assignments, personal queues, last-agent routing, returns from hold and reconnects, in this cell
 //! and on behalf of others. Shared queues apply the same conditions through the index of available
-//! agents. Only an agent who resumes their own conversation is exempt; see `check_can_resume`.
+//! agents. Only an agent who asks for the conversation is exempt; see `check_can_resume` and
+//! `check_can_take_over`.
 
 use super::handling::capacity_refusal;
 use crate::agent::Agent;
@@ -53,6 +54,19 @@ pub(super) fn check_residency(agent: &Agent, work: Work<'_>) -> Result<(), Refus
     })
 }
 
+/// Refuses a local agent unless they are configured, at an allowed site and signed in.
+pub(super) fn check_signed_in(agent: &Agent, work: Work<'_>) -> Result<(), Refusal> {
+    let name = || agent.name.clone();
+    if agent.retired {
+        return Err(Refusal::AgentNotFound { agent: name() });
+    }
+    check_residency(agent, work)?;
+    if agent.session.is_none() {
+        return Err(Refusal::AgentNotLoggedIn { agent: name() });
+    }
+    Ok(())
+}
+
 impl State {
     /// Describes a conversation of this cell for the checks in this module.
     pub(crate) fn work_of<'a>(&'a self, conversation: &'a Conversation) -> Work<'a> {
@@ -71,17 +85,10 @@ impl State {
     /// Checks the conditions that waiting for a local agent does not change: they are configured,
     /// at an allowed site, signed in and skilled.
     pub(crate) fn check_qualified(&self, agent: &Agent, work: Work<'_>) -> Result<(), Refusal> {
-        let name = || agent.name.clone();
-        if agent.retired {
-            return Err(Refusal::AgentNotFound { agent: name() });
-        }
-        check_residency(agent, work)?;
-        if agent.session.is_none() {
-            return Err(Refusal::AgentNotLoggedIn { agent: name() });
-        }
+        check_signed_in(agent, work)?;
         if !self.is_skilled_for(&agent.profile, work.queue) {
             return Err(Refusal::AgentNotSkilled {
-                agent: name(),
+                agent: agent.name.clone(),
                 queue: work.queue.clone(),
             });
         }
@@ -116,6 +123,17 @@ impl State {
             check_capacity(self, agent, &self.load_of(&agent.name), work.channel)
         };
         units.map_err(|reason| self.exclusion_refusal(&agent.name, work.channel, reason))
+    }
+
+    /// Like `check_can_take`, for a supervisor's own agent who takes a conversation over. They asked
+    /// for it, so their status and skills do not matter.
+    pub(crate) fn check_can_take_over(
+        &self,
+        agent: &Agent,
+        work: Work<'_>,
+    ) -> Result<u32, Refusal> {
+        check_signed_in(agent, work)?;
+        self.check_can_resume(agent, work)
     }
 
     /// Returns true if a local agent could take the work later in their current session, so that

@@ -216,15 +216,30 @@ pub(super) fn rescind_offers(batch: &mut EventBatch<'_>, names: &[&AgentId]) {
     }
 }
 
+/// Rescinds the offers to an agent who is no longer ready, except those that they are taking over.
+pub(super) fn withdraw_not_ready(batch: &mut EventBatch<'_>, name: &AgentId) {
+    let state = batch.state;
+    let ids: BTreeSet<ConversationId> = conversations_of(batch, name).into_iter().collect();
+    for conversation in ids.into_iter().filter_map(|id| find(state, id).ok()) {
+        if let Phase::Offered(offered) = &conversation.phase
+            && conversation.pending_take_over().is_none()
+        {
+            offer::rescind(batch, conversation, offered, &[name]);
+        }
+    }
+}
+
 /// Rescinds an agent's offers, and releases the conversations that wait for them, in the queues
-/// that their new `profile` may not serve.
+/// that their new `profile` may not serve. A take-over needs no skills, and is left alone.
 pub(super) fn withdraw_unskilled(
     batch: &mut EventBatch<'_>,
     name: &AgentId,
     profile: &AgentProfile,
 ) {
     let state = batch.state;
-    let is_unskilled = |found: &Conversation| !state.is_skilled_for(profile, &found.queue);
+    let is_unskilled = |found: &Conversation| {
+        !state.is_skilled_for(profile, &found.queue) && found.pending_take_over().is_none()
+    };
     let held = state.local_conversations(name);
     for conversation in held.filter_map(|index| state.conversations.get(index)) {
         if let Phase::Offered(offered) = &conversation.phase

@@ -81,7 +81,7 @@ fn violates_residency(
 }
 
 /// Returns true if an agent's site and skills allow them to be offered a conversation under the new
-/// routing configuration.
+/// routing configuration. A take-over needs no skills.
 fn may_serve(
     (state, config): (&State, &RoutingConfig),
     conversation: &Conversation,
@@ -89,7 +89,8 @@ fn may_serve(
 ) -> bool {
     let last_rules = || state.queue_config(state.meta.config_version, &conversation.queue);
     let rules = config.queues.get(&conversation.queue).or_else(last_rules);
-    is_skilled(profile, rules) && !violates_residency((state, config), conversation, profile)
+    let is_qualified = is_skilled(profile, rules) || conversation.pending_take_over().is_some();
+    is_qualified && !violates_residency((state, config), conversation, profile)
 }
 
 /// Rescinds open offers to local agents who were removed from the configuration and to any agent

@@ -38,6 +38,7 @@ pub(super) fn supervisor_order(
         by: Author::Supervisor(supervisor.clone()),
         reason: why.into(),
         to: to.cloned(),
+        take_over: false,
     })
 }
 

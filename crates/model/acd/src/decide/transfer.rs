@@ -4,7 +4,7 @@
 //! Remote agent requests are in `cross_cell`.
 
 use super::close::count_handled_on_hold;
-use super::eligibility::{Work, check_residency};
+use super::eligibility::{Work, check_residency, check_signed_in};
 use super::intake::{active_queue_rules, check_not_full, check_queue};
 use super::wrap_up::{self, Exit};
 use super::{
@@ -92,6 +92,7 @@ fn transfer_order(transfer: &Transfer) -> Result<Box<RoutingDirective>, Refusal>
         by: author_of(&transfer.by),
         reason: why.into(),
         to,
+        take_over: matches!(&transfer.target, TransferTarget::Agent(to) if to.take_over),
     }))
 }
 
@@ -363,7 +364,8 @@ fn can_wait(refusal: &Refusal) -> bool {
 }
 
 /// Checks that the target agent may serve the conversation. The agent must exist, not already have
-/// it, satisfy residency and, if local, be logged in with the required skills.
+/// it, satisfy residency and, if local, be logged in. They also need the required skills,
+/// unless they are taking it over.
 pub(super) fn check_may_serve(
     state: &State,
     conversation: &Conversation,
@@ -385,6 +387,7 @@ pub(super) fn check_may_serve(
     // A remote agent's own cell has checked the rest. A supervisor may have reassigned them there.
     match to.is_remote(state.meta.cell) {
         true => check_residency(agent, work),
+        false if to.take_over => check_signed_in(agent, work),
         false => state.check_qualified(agent, work),
     }
 }
@@ -419,7 +422,10 @@ fn check_target(
     if only_contract_is_full && frees_previous && state.shares_contract_with(agent, conversation) {
         return Ok(state.channel(work.channel).cost);
     }
-    state.check_can_take(agent, &load, work)
+    match to.take_over {
+        true => state.check_can_take_over(agent, work),
+        false => state.check_can_take(agent, &load, work),
+    }
 }
 
 impl State {
@@ -490,6 +496,15 @@ impl State {
         queue: &QueueId,
         channel: &ChannelId,
     ) -> Result<(), Refusal> {
+        if to.take_over {
+            let work = Work {
+                queue,
+                channel,
+                residency: Residency::ANYWHERE,
+            };
+            let agent = find_agent(self, &to.agent)?;
+            return self.check_can_take_over(agent, work).map(drop);
+        }
         match self.units_available_for(&to.agent, queue, channel) {
             Err(refusal) if !to.wait || !can_wait(&refusal) => Err(refusal),
             _ => Ok(()),

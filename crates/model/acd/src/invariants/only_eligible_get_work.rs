@@ -1,5 +1,6 @@
 //! Invariant: a local agent gets an offer, or a conversation back from hold that they did not ask
-//! for, only while they are configured, ready, on shift and skilled.
+//! for, only while they are configured, ready, on shift and skilled. An agent who takes a
+//! conversation over need only be configured and on shift.
 //!
 //! Presence, capacity, residency and contracts have their own invariants.
 
@@ -8,7 +9,7 @@ use super::framework::{AppliedEntry, CheckResult, Invariant, ViolationSubject, v
 use super::reference;
 use super::shadow::ShadowState;
 use crate::agent::{Agent, Shift};
-use crate::command::{Actor, Command};
+use crate::command::{Actor, Command, Transfer, TransferTarget};
 use crate::conversation::{Conversation, Phase};
 use crate::event::Event;
 use crate::state::State;
@@ -41,7 +42,13 @@ impl Invariant for OnlyEligibleGetWork {
         let state = at.state;
         let found = state.conversation(id);
         let local = found.filter(|found| state.remote_agent_of(found).is_none());
+        let takes_over = matches!(
+            &at.entry.command,
+            Command::Transfer(Transfer { conversation, target: TransferTarget::Agent(to), .. })
+                if to.take_over && to.agent == *name && *conversation == id
+        );
         match local.zip(state.agents.get(name)) {
+            Some((_, agent)) if takes_over && !agent.retired && !agent.is_off_shift() => Ok(()),
             Some((found, agent)) if !is_eligible(state, agent, found) => {
                 let what =
                     format!("conversation {id} was given to agent {name}, who may not take it");

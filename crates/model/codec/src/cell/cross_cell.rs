@@ -136,6 +136,7 @@ pub fn agent_target_to_wire(to: &AgentTarget) -> pb::AgentTarget {
     pb::AgentTarget {
         agent: to.agent.to_string(),
         wait: to.wait,
+        take_over: to.take_over,
         cell: to.cell.map(|cell| cell.0),
     }
 }
@@ -148,6 +149,7 @@ pub fn agent_target(stored: &pb::AgentTarget) -> DecodeResult<AgentTarget> {
     Ok(AgentTarget {
         agent: name(&stored.agent, "target.agent")?,
         wait: stored.wait,
+        take_over: stored.take_over,
         cell: stored.cell.map(CellId),
     })
 }
@@ -160,6 +162,9 @@ pub fn reserve_to_wire(request: &Reserve) -> pb::ReserveAgent {
         AgentSelector::Named(agent) => Some(pb::reserve_agent::Target::Named(agent.to_string())),
         AgentSelector::Owner(agent) => Some(pb::reserve_agent::Target::Owner(agent.to_string())),
         AgentSelector::WrapUp(agent) => Some(pb::reserve_agent::Target::WrapUp(agent.to_string())),
+        AgentSelector::TakeOver(agent) => {
+            Some(pb::reserve_agent::Target::TakeOver(agent.to_string()))
+        }
         AgentSelector::Returning(agent) => {
             Some(pb::reserve_agent::Target::Returning(agent.to_string()))
         }
@@ -214,6 +219,9 @@ pub fn reserve(stored: &pb::ReserveAgent) -> DecodeResult<Reserve> {
                 }
                 Some(pb::reserve_agent::Target::WrapUp(agent)) => {
                     AgentSelector::WrapUp(name(agent, "reserve_agent.wrap_up")?)
+                }
+                Some(pb::reserve_agent::Target::TakeOver(agent)) => {
+                    AgentSelector::TakeOver(name(agent, "reserve_agent.take_over")?)
                 }
                 Some(pb::reserve_agent::Target::Owner(agent)) => {
                     AgentSelector::Owner(name(agent, "reserve_agent.owner")?)
@@ -415,6 +423,7 @@ pub(super) fn reservation_to_wire(number: u64, reservation: &Reservation) -> pb:
         since_ms: reservation.since.0,
         others: Some(alternatives_to_wire(&reservation.alternatives)),
         for_wrap_up: reservation.for_wrap_up,
+        for_take_over: reservation.for_take_over,
     }
 }
 
@@ -428,6 +437,7 @@ fn reservation(stored: &pb::Reservation) -> DecodeResult<Reservation> {
         units: stored.units,
         since: CellTime(stored.since_ms),
         for_wrap_up: stored.for_wrap_up,
+        for_take_over: stored.for_take_over,
         alternatives: Arc::new(alternatives(stored.others.as_ref())?),
     })
 }

@@ -402,5 +402,6 @@ fn routing_directive(stored: &pb::ManualDecision) -> DecodeResult<Box<RoutingDir
         by: author(stored.by.as_ref())?,
         reason: stored.reason.as_str().into(),
         to: optional_name(stored.to_queue.as_ref(), "order.to_queue")?,
+        take_over: stored.take_over,
     }))
 }

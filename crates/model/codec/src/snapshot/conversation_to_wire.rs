@@ -364,5 +364,6 @@ fn routing_directive(routing_directive: &RoutingDirective) -> pb::ManualDecision
         by: Some(author(&routing_directive.by)),
         reason: routing_directive.reason.to_string(),
         to_queue: routing_directive.to.as_ref().map(ToString::to_string),
+        take_over: routing_directive.take_over,
     }
 }

@@ -52,6 +52,7 @@ mod size_limits_test;
 mod snapshot_test;
 mod supervisor_cross_cell_test;
 mod supervisor_test;
+mod take_over_test;
 mod timers_test;
 mod transfer_test;
 mod version_test;

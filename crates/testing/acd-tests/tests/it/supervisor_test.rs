@@ -22,6 +22,7 @@ fn supervisor_directive(reason: &str) -> Option<Box<RoutingDirective>> {
         by: Author::Supervisor(supervisor_id()),
         reason: reason.into(),
         to: None,
+        take_over: false,
     }))
 }
 
