@@ -276,6 +276,12 @@ test("the home view follows the queue, and names the opening time in the custome
   await expect(widget.getByText("Our team is away right now")).toBeVisible();
   await logInAgent(cluster, open, page);
   await expect(widget.getByText("Our team is online")).toBeVisible();
+
+  await button(widget, "Start a conversation").click();
+  await cluster.api("SupervisorService/PauseQueue", { queue: open.queue, requestId: newId(), reason: "Test" });
+  await send(widget, "Too late");
+  await expect(widget.getByRole("alert")).toContainText("We cannot take new chats right now");
+  await expect(widget.getByRole("textbox")).toHaveValue("Too late");
 });
 
 test("the widget is small, and loads only on allowed origins", async ({ page, cluster, team }) => {
@@ -286,7 +292,7 @@ test("the widget is small, and loads only on allowed origins", async ({ page, cl
   await expect(widget.getByText("Your place in line")).toBeVisible();
   const download = async (url) => Buffer.from(await (await fetch(url)).arrayBuffer());
   const bytes = (await Promise.all([...files].map(download))).reduce((sum, body) => sum + gzipSync(body).length, 0);
-  test.info().annotations.push({ type: "gzipped bytes", description: String(bytes) });
+  console.log(`The widget loads ${files.size} files with ${bytes} gzipped bytes.`);
   expect(files.size).toBeGreaterThan(20);
   expect(bytes).toBeLessThan(60_000);
   expect((await download(`${cluster.url}/widget.js`)).length).toBeLessThan(3_000);

@@ -48,7 +48,7 @@ export const t = translator({
     "zh-Hant": "站點中斷也不停擺的客服中心",
   },
   guilin: { en: "Guilin and the Li River", de: "Guilin und der Li-Fluss", "zh-Hans": "桂林漓江", "zh-Hant": "桂林灕江" },
-  headline: { en: "Go further. We are with you.", de: "Reisen Sie weiter. Wir sind dabei.", "zh-Hans": "走得再远，我们都在身边", "zh-Hant": "走得再遠，我們都在身邊" },
+  headline: { en: "Go further.\nWe are with you.", de: "Reisen Sie weiter.\nWir sind dabei.", "zh-Hans": "走得再远，\n我们都在身边", "zh-Hant": "走得再遠，\n我們都在身邊" },
   iad: { en: "Virginia", de: "Virginia", "zh-Hans": "弗吉尼亚", "zh-Hant": "維吉尼亞" },
   language: { en: "Language", de: "Sprache", "zh-Hans": "语言", "zh-Hant": "語言" },
   lead: {
@@ -73,6 +73,7 @@ export const t = translator({
     "zh-Hans": "{nights} 晚，{price} 起",
     "zh-Hant": "{nights} 晚，{price} 起",
   },
+  orAs: { en: "or as {name}", de: "oder als {name}", "zh-Hans": "或以 {name} 身份", "zh-Hant": "或以 {name} 身分" },
   recovering: {
     en: "The cluster is not fully healthy yet. Try again in a few seconds.",
     de: "Der Cluster ist noch nicht ganz bereit. Versuchen Sie es in einigen Sekunden erneut.",
