@@ -35,7 +35,7 @@ export class Session {
   #verified;
   #visitor;
 
-  /** @param {api.Principal} [verified] The customer whom the company vouches for. Absent for an anonymous visitor. */
+  /** @param {api.Principal} [verified] The customer that the company vouches for. Absent for an anonymous visitor. */
   constructor(verified) {
     const key = `widget.${account}.${verified ? `customer.${verified.name}` : "anonymous"}`;
     this.#verified = verified;
