@@ -1,0 +1,174 @@
+// Records the README's screenshots and animation from the demo of `antiphon dev`, and writes them to `docs/images`.
+//
+// Usage: npm run media [-- desk wallboard cluster failover]
+//
+// TREND_SECONDS sets how long the demo's traffic runs before the wallboard's screenshot.
+
+import { mkdir, stat } from "node:fs/promises";
+import { setTimeout as sleep } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
+
+import { apiClient } from "../support/cluster.js";
+import { acceptOffer, goReady, reply, transcript as deskTranscript } from "../support/desk.js";
+import { newId, signIn } from "../support/fixtures.js";
+import { send, transcript as widgetTranscript, widgetOf } from "../support/widget.js";
+import { Film } from "./film.js";
+import { runParts } from "./parts.js";
+
+const IMAGES = fileURLToPath(new URL("../../../docs/images/", import.meta.url));
+const [PNG_BYTES_MAX, GIF_BYTES_MAX] = [250_000, 1_500_000];
+const TREND_SECONDS = Number(process.env.TREND_SECONDS ?? 300);
+const DEMO_PASSWORD = "dev";
+
+/** Mia's conversations. The customer speaks first, and the last conversation is the open one. */
+const CONVERSATIONS = [
+  {
+    customer: { displayName: "陈雨桐", language: "zh", timeZone: "Asia/Shanghai" },
+    tags: ["hotel"],
+    turns: [["customer", "慕尼黑的酒店已经扣款了，但一直没收到确认单。"], ["agent", "陈女士您好，我马上帮您联系酒店。"], ["customer", "好的，我明天晚上入住。"]],
+  },
+  {
+    customer: { displayName: "Jonas Keller", language: "de", timeZone: "Europe/Berlin" },
+    tags: ["baggage"],
+    turns: [["customer", "Mein Koffer ist nicht in Lissabon angekommen."], ["agent", "Er wird heute Abend in Ihr Hotel geliefert."]],
+  },
+  {
+    customer: { displayName: "Hannah Moore", language: "en", timeZone: "America/New_York" },
+    tags: ["delay", "rebooking", "vip"],
+    turns: [
+      ["customer", "My flight from Boston is three hours late, so I will miss my connection to Lisbon."],
+      ["agent", "I am sorry about that, Hannah. Could you send me your booking reference?"],
+      ["customer", "It is MT-48213. We are two adults."],
+      ["note", "Storm delay, so rebooking is free. @noah could you tell the hotel that they arrive late?"],
+      ["agent", "I can move you both to the 14:20 from Frankfurt at no charge. You would land at 16:30."],
+      ["customer", "That works! Can we still sit together?"],
+    ],
+  },
+];
+const OFFER = { displayName: "Oliver Grant", language: "en", text: "Can I add a night to my stay in Zermatt?" };
+
+const button = (scope, name) => scope.getByRole("button", { name, exact: true });
+const replyField = (desk) => desk.getByRole("textbox", { name: "Reply", exact: true });
+
+async function checkSize(name, bytesMax) {
+  const { size } = await stat(IMAGES + name);
+  if (size > bytesMax) throw new Error(`${name} has ${size} bytes, and the limit is ${bytesMax}`);
+  console.log(`docs/images/${name}: ${Math.round(size / 1_000)} kB`);
+}
+
+async function saveScreenshot(page, name) {
+  await page.mouse.move(0, 0);
+  await page.screenshot({ path: IMAGES + name, animations: "disabled" });
+  await checkSize(name, PNG_BYTES_MAX);
+}
+
+/** Opens a conversation as a new visitor of the demo page. The result's `say` sends a message as that visitor. */
+async function openConversation(url, request) {
+  const { token } = await apiClient(url)("AuthService/CreateVisitorToken", { account: "demo" });
+  const api = apiClient(url, token);
+  const { conversationId } = await api("ConversationService/Open", { requestId: newId(), ...request });
+  return { conversationId, say: (text) => api("ConversationService/Send", { requestId: newId(), conversationId, text }) };
+}
+
+async function addNote(page, text) {
+  await button(page, "Note").click();
+  await page.getByRole("textbox", { name: "Note", exact: true }).fill(text);
+  await button(page, "Add note").click();
+  await button(page, "Reply").click();
+}
+
+async function desk({ cluster, newPage }) {
+  const page = await newPage();
+  await signIn(page, cluster.urls.fra, "mia", "/desk", DEMO_PASSWORD);
+  await goReady(page);
+  const later = [];
+  for (const { customer, tags, turns: [[, opening], ...turns] } of CONVERSATIONS) {
+    const { conversationId, say } = await openConversation(cluster.urls.fra, { ...customer, text: opening });
+    await cluster.api("DeskService/TagConversation", { requestId: newId(), conversationId, add: tags });
+    await acceptOffer(page);
+    // A customer's last message is sent after Mia has moved on, so that it is unread.
+    if (turns.at(-1)[0] === "customer") later.push([say, turns.pop()[1]]);
+    for (const [speaker, text] of turns) {
+      await { customer: () => say(text), agent: () => reply(page, text), note: () => addNote(page, text) }[speaker]();
+      await deskTranscript(page).locator(".msg", { hasText: text, hasNotText: "Sending" }).waitFor();
+    }
+  }
+  for (const [say, text] of later) await say(text);
+  await openConversation(cluster.urls.fra, OFFER);
+  await page.getByRole("group", { name: /^Offer from/ }).waitFor();
+  await replyField(page).fill("Yes, seats 14A and 14B are yours.");
+  // The timers advance, and notifications disappear.
+  await sleep(8_000);
+  await saveScreenshot(page, "desk.png");
+}
+
+async function wallboard({ cluster, newPage }) {
+  await sleep(TREND_SECONDS * 1_000);
+  const page = await newPage();
+  await signIn(page, cluster.urls.fra, "supervisor", "/wallboard?minutes=15", DEMO_PASSWORD);
+  for (const name of ["Queues", "Agents"]) await page.getByRole("region", { name, exact: true }).getByRole("rowheader").first().waitFor();
+  await page.locator(".spark .last").first().waitFor({ state: "attached" });
+  await saveScreenshot(page, "wallboard.png");
+}
+
+async function cluster({ cluster: { urls }, newPage }) {
+  const page = await newPage();
+  await signIn(page, urls.iad, "admin", "/cluster");
+  await button(page, "Run a drill").click();
+  const dialog = page.getByRole("dialog");
+  await dialog.getByLabel("Site").selectOption("Frankfurt");
+  await dialog.getByLabel("Duration").selectOption("30 seconds");
+  await dialog.getByLabel("Type Frankfurt to confirm").fill("Frankfurt");
+  await button(dialog, "Cut off Frankfurt").click();
+  await page.getByRole("region", { name: "Failover drill" }).getByRole("status").getByText("Recovered").waitFor({ timeout: 90_000 });
+  await page.getByRole("status", { name: "Summary" }).getByText("Frankfurt is back").waitFor();
+  await saveScreenshot(page, "cluster.png");
+}
+
+async function failover({ cluster, newPage }) {
+  const options = (width) => ({ viewport: { width, height: 680 }, reducedMotion: "reduce" });
+  const [demo, desk] = [await newPage(options(864)), await newPage(options(520))];
+  await signIn(desk, cluster.urls.fra, "mia", "/desk", DEMO_PASSWORD);
+  await goReady(desk);
+  await demo.goto(cluster.urls.fra);
+  await button(demo, "Open the chat").click();
+  const widget = widgetOf(demo);
+  await widget.getByLabel("Your name").fill("Alex Carter");
+  await send(widget, "Can I move my flight to Lisbon?");
+  await acceptOffer(desk);
+  await widgetTranscript(widget).getByText(/Mia.*joined/).waitFor();
+  // The list of conversations is cropped out, so that the text is legible in the README.
+  await desk.locator(".sidebar").evaluate((sidebar) => (sidebar.style.display = "none"));
+
+  const film = new Film(demo, desk);
+  /** Types a message word by word, and records in real time until the other side shows it. */
+  async function write(field, otherTranscript, text) {
+    for (const word of text.split(/(?<= )/)) {
+      await field.fill((await field.inputValue()) + word);
+      await film.hold(160);
+    }
+    await field.press("Enter");
+    await film.during(otherTranscript.getByText(text).waitFor());
+    await film.hold(1_000);
+  }
+  const asCustomer = (text) => write(widget.locator("textarea"), deskTranscript(desk), text);
+  const asAgent = (text) => write(replyField(desk), widgetTranscript(widget), text);
+
+  await film.hold(1_500);
+  await asAgent("Of course. To which day?");
+  const takeDown = button(demo, "Take Frankfurt down");
+  await takeDown.evaluate((element) => Object.assign(element.style, { outline: "3px solid white", outlineOffset: "3px" }));
+  await film.hold(1_200);
+  await takeDown.evaluate((element) => element.removeAttribute("style"));
+  await takeDown.click();
+  await film.during(demo.getByRole("list", { name: "Sites" }).getByText("Down").waitFor());
+  await asCustomer("Saturday morning, please.");
+  await asAgent("Done. You leave on Saturday at 9:40.");
+  await asCustomer("Perfect, thank you!");
+  await film.hold(1_000);
+  await film.save(`${IMAGES}failover.gif`);
+  await checkSize("failover.gif", GIF_BYTES_MAX);
+}
+
+await mkdir(IMAGES, { recursive: true });
+await runParts({ desk, wallboard, cluster, failover }, { demo: true });
