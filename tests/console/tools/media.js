@@ -13,7 +13,7 @@ import { acceptOffer, goReady, reply, transcript as deskTranscript } from "../su
 import { newId, signIn } from "../support/fixtures.js";
 import { send, transcript as widgetTranscript, widgetOf } from "../support/widget.js";
 import { Film } from "./film.js";
-import { runParts } from "./parts.js";
+import { patient, runParts } from "./parts.js";
 
 const IMAGES = fileURLToPath(new URL("../../../docs/images/", import.meta.url));
 const [PNG_BYTES_MAX, GIF_BYTES_MAX] = [250_000, 1_500_000];
@@ -65,7 +65,7 @@ async function saveScreenshot(page, name) {
 /** Opens a conversation as a new visitor of the demo page. The result's `say` sends a message as that visitor. */
 async function openConversation(url, request) {
   const { token } = await apiClient(url)("AuthService/CreateVisitorToken", { account: "demo" });
-  const api = apiClient(url, token);
+  const api = patient(apiClient(url, token));
   const { conversationId } = await api("ConversationService/Open", { requestId: newId(), ...request });
   return { conversationId, say: (text) => api("ConversationService/Send", { requestId: newId(), conversationId, text }) };
 }
@@ -126,7 +126,7 @@ async function cluster({ cluster: { urls }, newPage }) {
 }
 
 async function failover({ cluster, newPage }) {
-  const options = (width) => ({ viewport: { width, height: 680 }, reducedMotion: "reduce" });
+  const options = (width) => ({ viewport: { width, height: 720 }, reducedMotion: "reduce" });
   const [demo, desk] = [await newPage(options(864)), await newPage(options(520))];
   await signIn(desk, cluster.urls.fra, "mia", "/desk", DEMO_PASSWORD);
   await goReady(desk);
@@ -139,6 +139,7 @@ async function failover({ cluster, newPage }) {
   await widgetTranscript(widget).getByText(/Mia.*joined/).waitFor();
   // The list of conversations is cropped out, so that the text is legible in the README.
   await desk.locator(".sidebar").evaluate((sidebar) => (sidebar.style.display = "none"));
+  for (const page of [desk, widget]) await page.getByText(/Reconnecting|Connected through/).waitFor({ state: "hidden" });
 
   const film = new Film(demo, desk);
   /** Types a message word by word, and records in real time until the other side shows it. */
