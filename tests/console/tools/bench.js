@@ -2,6 +2,8 @@
 //
 // Usage: npm run bench [-- start messages transcript wallboard]
 //
+// MESSAGES sets how many messages are timed in each direction.
+//
 // The pages record their own times, which exclude Playwright's round trips. Use an idle machine, and set
 // ANTIPHON to a release build. A missed target does not change the exit code.
 
@@ -14,7 +16,7 @@ import { openWidget, send } from "../support/widget.js";
 import { runParts } from "./parts.js";
 
 const LOADS = 5;
-const MESSAGES = 100;
+const MESSAGES = Number(process.env.MESSAGES ?? 100);
 const TRANSCRIPT_MESSAGES = 2_000;
 const AGENTS = 1_000;
 const WATCH_MS = 10_000;

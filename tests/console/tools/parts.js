@@ -8,7 +8,7 @@ import config from "../playwright.config.js";
 import { startDevCluster } from "../support/cluster.js";
 
 const { launchOptions, viewport, locale, timezoneId } = config.use;
-const TEMPORARY_REASONS = ["NOT_LEADER", "OUTCOME_UNKNOWN", "OVERLOADED", "QUORUM_LOST", "RATE_LIMITED"];
+const TEMPORARY_REASONS = ["NOT_LEADER", "OUTCOME_UNKNOWN", "QUORUM_LOST", "RATE_LIMITED"];
 const ATTEMPTS = 30;
 
 /** Returns a client that repeats a call after a temporary failure, which a busy machine can cause. */
