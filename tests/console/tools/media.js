@@ -40,7 +40,7 @@ const CONVERSATIONS = [
       ["agent", "I am sorry about that, Hannah. Could you send me your booking reference?"],
       ["customer", "It is MT-48213. We are two adults."],
       ["note", "Storm delay, so rebooking is free. @noah could you tell the hotel that they arrive late?"],
-      ["agent", "I can move you both to the 14:20 from Frankfurt at no charge. You would land at 16:30."],
+      ["agent", "I can move you both to the 14:20 from Frankfurt at no charge."],
       ["customer", "That works! Can we still sit together?"],
     ],
   },
@@ -126,7 +126,7 @@ async function cluster({ cluster: { urls }, newPage }) {
 }
 
 async function failover({ cluster, newPage }) {
-  const options = (width) => ({ viewport: { width, height: 720 }, reducedMotion: "reduce" });
+  const options = (width) => ({ viewport: { width, height: 696 }, reducedMotion: "reduce" });
   const [demo, desk] = [await newPage(options(864)), await newPage(options(520))];
   await signIn(desk, cluster.urls.fra, "mia", "/desk", DEMO_PASSWORD);
   await goReady(desk);
