@@ -12,10 +12,13 @@ const test = base.extend({
     await use((method, request, token, onResponse) => {
       const [responses, { signal }] = [[], controller];
       void (async () => {
-        for await (const response of serverStream(cluster.url, method, request, { token, signal })) {
-          responses.push(response);
-          await onResponse?.(response);
-        }
+        // The server can end a stream, and expects the client to open it again.
+        do {
+          for await (const response of serverStream(cluster.url, method, request, { token, signal })) {
+            responses.push(response);
+            await onResponse?.(response);
+          }
+        } while (responses.at(-1)?.ended);
       })().catch((error) => signal.aborted || Promise.reject(error));
       return responses;
     });
