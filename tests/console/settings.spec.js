@@ -59,7 +59,8 @@ function totp(secret) {
 test("line diffs are minimal, and merges keep both edits or mark the conflict", () => {
   const text = (letters) => [...letters].map((letter) => `${letter}\n`).join("");
   const labels = { mine: "mine", theirs: "theirs" };
-  const common = (a, b) => (!a || !b ? 0 : a[0] === b[0] ? 1 + common(a.slice(1), b.slice(1)) : Math.max(common(a.slice(1), b), common(a, b.slice(1))));
+  const common = (a, b) =>
+    (!a || !b ? 0 : a[0] === b[0] ? 1 + common(a.slice(1), b.slice(1)) : Math.max(common(a.slice(1), b), common(a, b.slice(1))));
   const words = Array.from({ length: 100 }, (_, number) => number.toString(3).slice(1));
   const wrong = words.flatMap((a) => words.map((b) => [a, b])).filter(([a, b]) => {
     const edits = diffRows(text(a), text(b)).filter(({ kind }) => kind === "added" || kind === "removed");
@@ -106,7 +107,8 @@ test("a form changes only its own keys, and a concurrent edit is a conflict", as
   await button(page, "Review changes").click();
   await submit(page, "Apply");
   expect((await activeRouting(cluster)).config.queue[queue]).toMatchObject({
-    waiting_max: 75, boost_max: "2m", strategy: "round-robin", skills: { travel: 3 }, texts: { greeting: HOSTILE }, overflow: [{ after: "5m" }],
+    waiting_max: 75, boost_max: "2m", strategy: "round-robin", skills: { travel: 3 },
+    texts: { greeting: HOSTILE }, overflow: [{ after: "5m" }],
   });
 
   const additions = [
@@ -194,7 +196,9 @@ test("an admin manages users, keys and webhooks, and finds it in the audit log",
   const signInAs = (password) => apiClient(cluster.url)("AuthService/SignIn", { name, password });
   await signIn(page, cluster.url, "admin", "/settings/users");
   await button(page, "Add a user").click();
-  for (const [label, value] of [["User name", name], ["Full name", HOSTILE], ["Password", PASSWORD]]) await input(dialog, label).fill(value);
+  for (const [label, value] of [["User name", name], ["Full name", HOSTILE], ["Password", PASSWORD]]) {
+    await input(dialog, label).fill(value);
+  }
   await input(dialog, "Role").selectOption("Supervisor");
   await input(dialog, "fra").check();
   await expectAccessible(page, "settings-add-user");
@@ -269,10 +273,10 @@ test("an admin customizes a widget and the desk's lists", async ({ page, cluster
   await expect(page.getByRole("img", { name: "Logo" })).toBeVisible();
   await expectAccessible(page, "settings-widget");
   await page.getByRole("region", { name: "Texts: Deutsch" }).getByLabel("Title").fill("Hilfe");
-  const settings = { enabled: true, appearance: { askEmail: true } };
+  const settings = { enabled: true, allowedOrigins: ["https://other.example"], appearance: { askEmail: true } };
   await cluster.api("WidgetService/SetWidgetSettings", { requestId: newId(), account, revision: (await stored()).revision, settings });
   await button(page, "Save").click();
-  await expect(page.getByRole("alert")).toContainText("Another person changed these settings");
+  await expect(page.getByRole("alert")).toContainText(/Another person changed these settings.* You both changed: Availability\./);
   await button(page, "Save").click();
   await expect(page.getByText("No unsaved changes")).toBeVisible();
   expect((await stored()).settings).toMatchObject({
@@ -283,8 +287,8 @@ test("an admin customizes a widget and the desk's lists", async ({ page, cluster
   await open(page, "Desk lists");
   const dispositions = page.getByRole("region", { name: "Dispositions" });
   await button(dispositions, "Add").click();
-  await dispositions.getByPlaceholder("Code").last().fill(account);
-  await dispositions.getByPlaceholder("Label").last().fill("Upgraded");
+  await dispositions.getByLabel(/^Code \d/).last().fill(account);
+  await dispositions.getByLabel(/^Label \d/).last().fill("Upgraded");
   await expectAccessible(page, "settings-desk");
   await button(page, "Save").click();
   await expect(page.getByText("No unsaved changes")).toBeVisible();

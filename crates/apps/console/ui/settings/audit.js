@@ -19,7 +19,10 @@ import { t } from "./messages.js";
 
 const PAGE_SIZE = 50;
 
-/** Converts the URL's parameters to a request. The dates are inclusive, in the browser's time zone. @param {URLSearchParams} query @returns {Filter} */
+/**
+ * Converts the URL's parameters to a request. The dates are inclusive, in the browser's time zone.
+ * @param {URLSearchParams} query @returns {Filter}
+ */
 function filterOf(query) {
   const get = (/** @type {string} */ name) => query.get(name)?.trim() ?? "";
   const wallMs = (/** @type {string} */ local) => Math.max(0, new Date(local).getTime() || 0);
@@ -44,7 +47,8 @@ async function exportEntries(filter) {
 function Filters({ onSubmit }) {
   const { query } = route.value;
   /** @param {string} name @param {string} label @param {object} [attributes] */
-  const input = (name, label, attributes) => html`<${Field} name=${name} label=${label} defaultValue=${query.get(name) ?? ""} ...${attributes} />`;
+  const input = (name, label, attributes) =>
+    html`<${Field} name=${name} label=${label} defaultValue=${query.get(name) ?? ""} ...${attributes} />`;
   const outcomes = [["", t("any")], ["OK", t("succeeded")], ["REFUSED", t("refused")]];
   return html`<form class="filters" onSubmit=${(/** @type {SubmitEvent} */ event) => (event.preventDefault(), onSubmit(formValues(event)))}>
     ${input("principal", t("actor"), { placeholder: "mia, key:crm" })}${input("action", t("action"), { placeholder: "SignIn" })}
@@ -86,7 +90,8 @@ export function Audit() {
   const download = useAction();
   // Submitting the same filter again refreshes the list.
   const [round, setRound] = useState(0);
-  const actions = html`<button type="button" class="btn" aria-busy=${download.busy} onClick=${() => download.run(() => exportEntries(filter))}>
+  const actions = html`<button type="button" class="btn" aria-busy=${download.busy}
+    onClick=${() => download.run(() => exportEntries(filter))}>
     ${icon("download")}${t("export")}</button>`;
   return html`<${Page} title=${t("audit")} actions=${actions}>
     <${ErrorBanner} error=${download.error} />

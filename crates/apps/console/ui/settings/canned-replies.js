@@ -16,16 +16,20 @@ const VARIABLES = "{{customer.name}}, {{agent.name}}, {{conversation.id}}, {{att
 
 const loadReplies = async () => (await connection.call("DeskService/ListCannedReplies", {})).replies;
 
-/** Edits a reply, or adds one. A shared reply that the user may not change is saved as a personal copy. @param {() => void} reload @param {desk.CannedReply} [existing] */
+/**
+ * Edits a reply, or adds one. A shared reply that the user may not change is saved as a personal copy.
+ * @param {() => void} reload @param {desk.CannedReply} [existing]
+ */
 function editReply(reload, existing) {
   const canShare = hasRole("ROLE_SUPERVISOR");
   const isNew = !existing || (existing.shared && !canShare);
+  const hint = t("variablesHint", { variables: VARIABLES });
   showForm({
     title: t(isNew ? "addReply" : "editReply"),
     initial: { shortcut: "", text: "", ...existing, shared: canShare && !!existing?.shared },
     fields: [
       field("shortcut", t("shortcut"), { hint: t("shortcutHint"), attributes: { required: true, maxlength: 64, readonly: !isNew } }),
-      field("text", t("text"), { kind: "textarea", hint: t("variablesHint", { variables: VARIABLES }), attributes: { required: true, rows: 6 } }),
+      field("text", t("text"), { kind: "textarea", hint, attributes: { required: true, rows: 6 } }),
       field("shared", t("shareReply"), { kind: "flag", when: () => canShare && isNew }),
     ],
     async submit(reply) {
@@ -40,8 +44,9 @@ function editReply(reload, existing) {
 export function CannedReplies() {
   const query = useQuery(loadReplies, []);
   /** @param {desk.CannedReply} reply */
-  const remove = ({ shortcut, shared }) => confirmAction(t("removeQuestion", { name: `/${shortcut}` }), t("irreversible"), t("remove"), () =>
-    connection.call("DeskService/DeleteCannedReply", { requestId: newId(), shortcut, shared }).then(query.reload));
+  const remove = ({ shortcut, shared }) =>
+    confirmAction(t("removeQuestion", { name: `/${shortcut}` }), t("irreversible"), t("remove"), () =>
+      connection.call("DeskService/DeleteCannedReply", { requestId: newId(), shortcut, shared }).then(query.reload));
   const add = html`<${AddButton} label=${t("addReply")} onClick=${() => editReply(query.reload)} />`;
   return html`<${Page} title=${t("cannedReplies")} text=${t("cannedRepliesText")} actions=${add}>
     ${whenLoaded(query, (rows) => list({

@@ -64,7 +64,8 @@ const linkAgent = () => setRights({ ...me(), agent: me().name });
 async function enableWidget(account, title) {
   const { settings, revision } = await loadWidget(account);
   const appearance = title ? { ...settings?.appearance, texts: { en: { title }, ...settings?.appearance?.texts } } : settings?.appearance;
-  await connection.call("WidgetService/SetWidgetSettings", { requestId: newId(), account, revision, settings: { ...settings, appearance, enabled: true } });
+  const enabled = { ...settings, appearance, enabled: true };
+  await connection.call("WidgetService/SetWidgetSettings", { requestId: newId(), account, revision, settings: enabled });
 }
 
 /** @param {{progress: Progress, reload: () => void}} props */
@@ -76,7 +77,8 @@ function SetupForm({ progress, reload }) {
     timeZoneField(),
   ];
   const site = connection.info.value?.site ?? "";
-  const draft = useDraft({ company: "", name: me().displayName || me().name, site, time_zone: Intl.DateTimeFormat().resolvedOptions().timeZone }, fields);
+  const { timeZone } = Intl.DateTimeFormat().resolvedOptions();
+  const draft = useDraft({ company: "", name: me().displayName || me().name, site, time_zone: timeZone }, fields);
   const action = useAction();
   // If one of these steps fails, the checklist offers it again.
   const onApplied = () => linkAgent().then(() => enableWidget(ACCOUNT, draft.values.company)).catch(toastError).finally(reload);
@@ -95,7 +97,8 @@ function SetupForm({ progress, reload }) {
 function Checklist({ progress, reload }) {
   const { routing, sites, widget, isLinked, hasAnswered } = progress;
   /** @param {string} label @param {() => Promise<unknown>} action */
-  const button = (label, action) => html`<button type="button" class="btn primary" onClick=${() => action().then(reload, toastError)}>${label}</button>`;
+  const button = (label, action) =>
+    html`<button type="button" class="btn primary" onClick=${() => action().then(reload, toastError)}>${label}</button>`;
   const link = (/** @type {string} */ label, /** @type {string} */ href) => html`<a class="btn" href=${href}>${label}</a>`;
   const isEnabled = !!widget?.settings?.enabled;
   const linking = namesIn(routing.config, "agent").includes(me().name)
@@ -107,9 +110,12 @@ function Checklist({ progress, reload }) {
       content: widget ? link(routingText("queues"), "/settings/queues") : html`<${SetupForm} progress=${progress} reload=${reload} />` },
     { title: t("stepAgent"), text: t("stepAgentText"), isDone: isLinked, content: widget && !isLinked && linking },
     { title: t("stepWidget"), text: t("stepWidgetText"), isDone: isEnabled,
-      content: widget && (isEnabled ? link(t("customizeWidget"), widgetSettingsPath(widget.account)) : button(t("enableWidget"), () => enableWidget(widget.account))) },
+      content: widget && (isEnabled
+        ? link(t("customizeWidget"), widgetSettingsPath(widget.account))
+        : button(t("enableWidget"), () => enableWidget(widget.account))) },
     { title: t("stepChat"), text: t("stepChatText"), isDone: hasAnswered,
-      content: widget && isEnabled && isLinked && html`<${TryWidgetLink} account=${widget.account} /><a class="btn primary" href="/desk">${t("openDesk")}</a>` },
+      content: widget && isEnabled && isLinked
+        && html`<${TryWidgetLink} account=${widget.account} /><a class="btn primary" href="/desk">${t("openDesk")}</a>` },
   ];
   const done = steps.filter((step) => step.isDone).length;
   return html`<div class="card checklist">

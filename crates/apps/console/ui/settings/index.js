@@ -36,7 +36,8 @@ import { Widgets } from "./widgets.js";
 
 /** @returns {{title?: string, isPersonal?: boolean, sections: Section[]}[]} */
 function sectionGroups() {
-  const entries = Object.entries(SCHEMAS).map(([name, schema]) => ({ name, title: routing(schema.texts[0]), icon: schema.icon, View: Entries, schema }));
+  const entries = Object.entries(SCHEMAS).map(([name, schema]) =>
+    ({ name, title: routing(schema.texts[0]), icon: schema.icon, View: Entries, schema }));
   return [
     { sections: [{ name: "start", title: t("getStarted"), icon: "zap", View: GetStarted }] },
     { title: t("personal"), isPersonal: true, sections: [

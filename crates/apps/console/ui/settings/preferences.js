@@ -16,7 +16,8 @@ import { t } from "./messages.js";
 
 /** @param {string} path */
 export function newPasswordField(path, label = t("newPassword")) {
-  return field(path, label, { hint: app("passwordHint"), attributes: { type: "password", required: true, minlength: 8, autocomplete: "new-password" } });
+  const attributes = { type: "password", required: true, minlength: 8, autocomplete: "new-password" };
+  return field(path, label, { hint: app("passwordHint"), attributes });
 }
 
 /** @param {string} path */
@@ -91,7 +92,8 @@ export function Preferences() {
   return html`<${Page} title=${app("preferences")}>
     <${Panel} title=${t("appearance")} text=${t("thisBrowser")}>
       <${Choice} label=${app("language")} setting=${preferences.language} options=${[["", t("automatic")], ...Object.entries(LANGUAGES)]} />
-      <${Choice} label=${t("theme")} setting=${preferences.theme} options=${[["", t("automatic")], ["light", t("light")], ["dark", t("dark")]]} />
+      <${Choice} label=${t("theme")} setting=${preferences.theme}
+        options=${[["", t("automatic")], ["light", t("light")], ["dark", t("dark")]]} />
     <//>
     <${Panel} title=${app("desk")} text=${t("thisBrowser")}>
       <${Switch} label=${t("sound")} setting=${preferences.sound} />

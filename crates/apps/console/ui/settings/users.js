@@ -24,7 +24,10 @@ function rightsOf({ name, role, agent, sites, queues }) {
   return { name, role, agent, ...(role === "ROLE_SUPERVISOR" && { sites, queues }) };
 }
 
-/** Replaces a user's rights. They apply to existing tokens, so the user's own change needs no new sign-in. @param {Rights} rights */
+/**
+ * Replaces a user's rights. They apply to existing tokens, so the user's own change needs no new sign-in.
+ * @param {Rights} rights
+ */
 export async function setRights(rights) {
   await connection.call("UserService/SetUserRole", { requestId: newId(), ...rightsOf(rights) });
   if (rights.name === me().name) startSession({ token: connection.token, ...(await connection.call("AuthService/GetIdentity", {})) });
@@ -58,13 +61,17 @@ function addUser(config, reload) {
   });
 }
 
-/** @param {auth.User} user @param {unknown} config @param {() => void} reload @returns {(import("../components/menu.js").MenuItem | false)[]} */
+/**
+ * @param {auth.User} user @param {unknown} config @param {() => void} reload
+ * @returns {(import("../components/menu.js").MenuItem | false)[]}
+ */
 function userActions(user, config, reload) {
   const { name } = user;
   const done = () => (toast(t("saved")), reload());
   /** @param {"DisableUser" | "EnableUser" | "ResetTotp"} method */
   const call = (method) => connection.call(`UserService/${method}`, { requestId: newId(), name }).then(done);
-  const editRole = () => showForm({ title: t("roleOf", { name }), initial: user, fields: rightsFields(config), submit: (next) => setRights(next).then(done) });
+  const editRole = () =>
+    showForm({ title: t("roleOf", { name }), initial: user, fields: rightsFields(config), submit: (next) => setRights(next).then(done) });
   const resetPassword = () => showForm({
     title: t("resetPasswordOf", { name }),
     description: t("signsOut"),
@@ -94,7 +101,8 @@ function status(user, config) {
 
 export function Users() {
   const query = useQuery(async () => {
-    const [pages, { config }] = await Promise.all([allPages((pageToken) => connection.call("UserService/ListUsers", { pageToken })), loadRouting()]);
+    const pages = await allPages((pageToken) => connection.call("UserService/ListUsers", { pageToken }));
+    const { config } = await loadRouting();
     return { users: pages.flatMap((page) => page.users), config };
   }, []);
   const add = query.data && html`<${AddButton} label=${t("addUser")} onClick=${() => addUser(query.data?.config, query.reload)} />`;

@@ -17,7 +17,8 @@ import { t } from "./messages.js";
 const PATH = "/settings/webhooks";
 const REFRESH_MS = 10_000;
 const EVENT_TYPES = [
-  ...["opened", "assigned", "transferred", "closed", "abandoned", "rated", "tagged", "disposition_set"].map((name) => `conversation.${name}`),
+  ...["opened", "assigned", "transferred", "closed", "abandoned", "rated", "tagged", "disposition_set"]
+    .map((name) => `conversation.${name}`),
   "message.created",
   "agent.status_changed",
 ];
@@ -94,7 +95,8 @@ function FailedDeliveries({ webhookId }) {
   }
   const replayAll = !!query.data?.deliveries.length
     && html`<button type="button" class="btn" onClick=${() => replay().catch(toastError)}>${icon("refresh-cw")}${t("replayAll")}</button>`;
-  return html`<${Page} title=${t("failedDeliveries")} text=${t("failedText", { id: webhookId })} parent=${{ href: PATH, title: t("webhooks") }} actions=${replayAll}>
+  return html`<${Page} title=${t("failedDeliveries")} text=${t("failedText", { id: webhookId })}
+    parent=${{ href: PATH, title: t("webhooks") }} actions=${replayAll}>
     ${whenLoaded(query, ({ deliveries, missingGroups }) => html`<${PartialBanner} cells=${missingGroups} />${list({
       label: t("failedDeliveries"),
       rows: deliveries,

@@ -31,7 +31,9 @@ export function loadWidgets(config) {
 
 /** @param {{account: string}} props */
 export function TryWidgetLink({ account }) {
-  return html`<a class="btn" href="/widget?account=${encodeURIComponent(account)}" target="_blank" rel="noopener">${icon("external-link")}${t("tryWidget")}</a>`;
+  return html`<a class="btn" href="/widget?account=${encodeURIComponent(account)}" target="_blank" rel="noopener">
+    ${icon("external-link")}${t("tryWidget")}
+  </a>`;
 }
 
 /** @param {string} account */
@@ -53,7 +55,10 @@ function widgetGroups() {
   }));
   const origins = { kind: /** @type {const} */ ("lines"), hint: t("originsHint"), attributes: { placeholder: "https://www.example.com" } };
   return [
-    { title: t("availability"), fields: [field("enabled", t("enableWidget"), { kind: "flag" }), field("allowedOrigins", t("origins"), origins)] },
+    { title: t("availability"), fields: [
+      field("enabled", t("enableWidget"), { kind: "flag" }),
+      field("allowedOrigins", t("origins"), origins),
+    ] },
     { title: t("appearance"), fields: [
       field("appearance.color", t("color"), { attributes: { type: "color" } }),
       field("appearance.logo", t("logo"), { kind: "image", hint: t("logoHint") }),
@@ -71,10 +76,12 @@ function WidgetPage({ account }) {
   async function load() {
     const { settings, revision } = await loadWidget(account);
     // A color input cannot be empty.
-    return { revision, settings: { ...settings, appearance: { ...settings?.appearance, color: settings?.appearance?.color || DEFAULT_COLOR } } };
+    const appearance = { ...settings?.appearance, color: settings?.appearance?.color || DEFAULT_COLOR };
+    return { revision, settings: { ...settings, appearance } };
   }
   /** @param {widget.WidgetSettings} settings @param {Int64} revision */
-  const save = (settings, revision) => connection.call("WidgetService/SetWidgetSettings", { requestId: newId(), account, settings, revision });
+  const save = (settings, revision) =>
+    connection.call("WidgetService/SetWidgetSettings", { requestId: newId(), account, settings, revision });
   const query = useQuery(load, [account]);
   const actions = query.data?.settings.enabled && html`<${TryWidgetLink} account=${account} />`;
   return html`<${Page} title=${account} parent=${{ href: PATH, title: t("widget") }} actions=${actions}>

@@ -2,6 +2,7 @@
 
 import { Checkbox, Field } from "../../components/field.js";
 import { icon } from "../../components/icon.js";
+import { choiceLabel } from "../../desk/catalog.js";
 import { stripBidiControls } from "../../lib/i18n.js";
 import { html, useState } from "../../lib/preact.js";
 import { t } from "../messages.js";
@@ -15,7 +16,10 @@ import { named } from "./draft.js";
 const IMAGE_SIZE = 128;
 const LABEL_LENGTH_MAX = 100;
 
-/** Adds the selected values that are not among the options, so that a form never drops them. @param {FieldSpec} spec @param {string[]} selected */
+/**
+ * Adds the selected values that are not among the options, so that a form never drops them.
+ * @param {FieldSpec} spec @param {string[]} selected
+ */
 function optionsWith({ options = [] }, selected) {
   const missing = named(selected.filter((value) => !options.some(([known]) => known === value)));
   return [...missing, ...options].map(([value, label]) => ({ value, label: stripBidiControls(label).slice(0, LABEL_LENGTH_MAX) }));
@@ -42,12 +46,15 @@ function Flag({ spec, value, onChange }) {
 
 /** @param {{spec: FieldSpec, children: import("../../lib/preact.js").Children}} props */
 function Group({ spec, children }) {
-  return html`<fieldset><legend>${spec.label}</legend>${children}${spec.hint && html`<small class="muted sm">${spec.hint}</small>`}</fieldset>`;
+  return html`<fieldset>
+    <legend>${spec.label}</legend>${children}${spec.hint && html`<small class="muted sm">${spec.hint}</small>`}
+  </fieldset>`;
 }
 
 /** @param {ControlProps<string[]>} props */
 function Checks({ spec, value, onChange }) {
-  const toggle = (/** @type {string} */ item) => onChange(value.includes(item) ? value.filter((other) => other !== item) : [...value, item]);
+  const toggle = (/** @type {string} */ item) =>
+    onChange(value.includes(item) ? value.filter((other) => other !== item) : [...value, item]);
   return html`<${Group} spec=${spec}><div class="checks">
     ${optionsWith(spec, value).map((option) => html`<${Checkbox} key=${option.value} label=${option.label}
       checked=${value.includes(option.value)} onChange=${() => toggle(option.value)} />`)}
@@ -61,12 +68,15 @@ function Choices({ spec, value, onChange }) {
     onInput=${(/** @type {ControlEvent} */ event) => onChange(value.with(at, { ...choice, [key]: event.currentTarget.value }))} /></span>`;
   return html`<${Group} spec=${spec}>
     ${value.map((choice, at) => html`<div class="row">
-      ${cell(choice, at, "code", { "aria-label": `${t("code")} ${at + 1}`, placeholder: t("code"), required: true, pattern: "[a-z0-9\\-]{1,64}" })}
-      ${cell(choice, at, "label", { "aria-label": `${t("label")} ${at + 1}`, placeholder: t("label") })}
+      ${cell(choice, at, "code", { "aria-label": `${t("code")} ${at + 1}`, placeholder: t("code"),
+        required: true, pattern: "[a-z0-9\\-]{1,64}" })}
+      ${cell(choice, at, "label", { "aria-label": `${t("label")} ${at + 1}`, placeholder: choiceLabel({ ...choice, label: "" }) })}
       <button type="button" class="btn square ghost" aria-label=${t("removeNamed", { name: choice.code })}
         onClick=${() => onChange(value.toSpliced(at, 1))}>${icon("trash-2")}</button>
     </div>`)}
-    <div><button type="button" class="btn small" onClick=${() => onChange([...value, { code: "", label: "" }])}>${icon("plus")}${t("add")}</button></div>
+    <div><button type="button" class="btn small" onClick=${() => onChange([...value, { code: "", label: "" }])}>
+      ${icon("plus")}${t("add")}
+    </button></div>
   <//>`;
 }
 
@@ -95,7 +105,10 @@ function Picture({ spec, value, onChange }) {
   return html`<${Group} spec=${spec}>
     <div class="row">
       ${value && html`<img class="picture" src=${value} alt=${spec.label} />`}
-      <label class="btn upload">${t("chooseImage")}<input class="sr" type="file" accept="image/png,image/jpeg,image/webp" onChange=${upload} /></label>
+      <label class="btn upload">
+        ${t("chooseImage")}
+        <input class="sr" type="file" accept="image/png,image/jpeg,image/webp" onChange=${upload} />
+      </label>
       ${value && html`<button type="button" class="btn ghost" onClick=${() => onChange("")}>${t("remove")}</button>`}
     </div>
     ${isInvalid && html`<small class="toned bad sm" role="alert">${t("imageInvalid")}</small>`}
@@ -107,5 +120,6 @@ const CONTROLS = { text: Text, number: Text, textarea: Text, lines: Text, flag: 
 /** @param {{fields: FieldSpec[], draft: import("./draft.js").Draft}} props */
 export function Controls({ fields, draft }) {
   return fields.filter((spec) => spec.when?.(draft.values) ?? true).map((spec) => html`<${CONTROLS[spec.kind ?? "text"]}
-    key=${spec.path.join("\n")} spec=${spec} value=${draft.input(spec)} onChange=${(/** @type {unknown} */ next) => draft.set(spec, next)} />`);
+    key=${spec.path.join("\n")} spec=${spec} value=${draft.input(spec)}
+    onChange=${(/** @type {unknown} */ next) => draft.set(spec, next)} />`);
 }

@@ -47,7 +47,10 @@ export function showForm(options) {
   showDialog((onClose) => html`<${FormDialog} ...${options} onClose=${onClose} />`);
 }
 
-/** Asks before a destructive action. @param {string} title @param {string} description @param {string} submitLabel @param {() => Promise<unknown>} submit */
+/**
+ * Asks before a destructive action.
+ * @param {string} title @param {string} description @param {string} submitLabel @param {() => Promise<unknown>} submit
+ */
 export function confirmAction(title, description, submitLabel, submit) {
   showForm({ title, description, submitLabel, submit, danger: true, initial: {}, fields: [] });
 }
@@ -65,7 +68,9 @@ export function Copyable({ label, text }) {
   }
   return html`<div class="copyable" role="group" aria-label=${label}>
     <code ref=${code} class="grow wrap">${text}</code>
-    <button type="button" class="btn small" aria-live="polite" onClick=${copy}>${icon(isCopied ? "check" : "copy")}${t(isCopied ? "copied" : "copy")}</button>
+    <button type="button" class="btn small" aria-live="polite" onClick=${copy}>
+      ${icon(isCopied ? "check" : "copy")}${t(isCopied ? "copied" : "copy")}
+    </button>
   </div>`;
 }
 

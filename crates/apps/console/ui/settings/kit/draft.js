@@ -20,7 +20,10 @@ import { useState } from "../../lib/preact.js";
  * @property {(values: unknown) => boolean} [when] Whether to show the field.
  */
 
-/** @param {string | string[]} path Dots separate the keys in a string. @param {string} label @param {Partial<FieldSpec>} [rest] @returns {FieldSpec} */
+/**
+ * @param {string | string[]} path Dots separate the keys in a string. @param {string} label @param {Partial<FieldSpec>} [rest]
+ * @returns {FieldSpec}
+ */
 export function field(path, label, rest = {}) {
   return { path: typeof path === "string" ? path.split(".") : path, label, ...rest };
 }

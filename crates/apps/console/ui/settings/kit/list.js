@@ -71,7 +71,9 @@ function List(props) {
     ${found.length > 0
       ? html`<${Table} ...${props} rows=${found.slice(0, limit)} />`
       : html`<${Empty} ...${rows.length > 0 ? { icon: "search", title: t("noMatches") } : empty} />`}
-    ${found.length > limit && html`<footer><button type="button" class="btn small" onClick=${() => setLimit(limit + ROWS_STEP)}>${t("showMore")}</button></footer>`}
+    ${found.length > limit && html`<footer>
+      <button type="button" class="btn small" onClick=${() => setLimit(limit + ROWS_STEP)}>${t("showMore")}</button>
+    </footer>`}
     ${footer}
   </div>`;
 }
@@ -103,8 +105,12 @@ export function usePages(load, rowsOf) {
   const next = query.data?.nextPageToken;
   const footer = html`<footer>
     <span class="grow muted">${t("page", { page: tokens.length })}</span>
-    <button type="button" class="btn small" disabled=${tokens.length === 1} onClick=${() => setTokens(tokens.slice(0, -1))}>${t("previousPage")}</button>
-    <button type="button" class="btn small" disabled=${!next} onClick=${() => next && setTokens([...tokens, next])}>${t("nextPage")}</button>
+    <button type="button" class="btn small" disabled=${tokens.length === 1} onClick=${() => setTokens(tokens.slice(0, -1))}>
+      ${t("previousPage")}
+    </button>
+    <button type="button" class="btn small" disabled=${!next} onClick=${() => next && setTokens([...tokens, next])}>
+      ${t("nextPage")}
+    </button>
   </footer>`;
   return { query, footer };
 }

@@ -10,7 +10,7 @@ import { useAction } from "../../lib/hooks.js";
 import { html, useId, useState } from "../../lib/preact.js";
 import { t } from "../messages.js";
 import { Controls } from "./controls.js";
-import { useDraft } from "./draft.js";
+import { useDraft, valueAt } from "./draft.js";
 
 /** @typedef {import("../../lib/preact.js").Children} Children */
 /** @typedef {{title: string, text?: string, fields: import("./draft.js").FieldSpec[]}} FieldGroup */
@@ -77,13 +77,23 @@ export function PageForm({ groups, draft, submitLabel, canSubmit = draft.changes
 export function RevisionForm({ groups, initial, load, save, onSaved }) {
   const [stored, setStored] = useState(initial);
   const draft = useDraft(stored.settings, groups.flatMap(({ fields }) => fields));
+  /** Returns the titles of the groups with a field that both the user and `theirs` changed. @param {T} [theirs] */
+  function contested(theirs) {
+    /** @param {T | undefined} settings @param {string[]} path */
+    const differs = (settings, path) =>
+      JSON.stringify(valueAt(settings, path) || "") !== JSON.stringify(valueAt(stored.settings, path) || "");
+    const isContested = (/** @type {{path: string[]}} */ { path }) => differs(theirs, path) && differs(draft.values, path);
+    return groups.filter(({ fields }) => fields.some(isContested)).map(({ title }) => title);
+  }
   async function submit() {
     try {
       await save(draft.values, stored.revision);
     } catch (error) {
       if (!(error instanceof ApiError && error.reason === "CONFLICT")) throw error;
-      setStored(await load());
-      throw new ApiError({ message: t("revisionConflict") });
+      const latest = await load();
+      const titles = contested(latest.settings).join(", ");
+      setStored(latest);
+      throw new ApiError({ message: `${t("revisionConflict")} ${titles && t("bothChanged", { titles })}` });
     }
     setStored(await load());
     draft.reset();

@@ -23,7 +23,10 @@ export function namesIn(config, section) {
   return Object.keys(Object(valueAt(config, [section]))).sort();
 }
 
-/** Returns the text with the changes applied, and everything else as it was. @param {string} toml @param {import("../kit/draft.js").Change[]} changes */
+/**
+ * Returns the text with the changes applied, and everything else as it was.
+ * @param {string} toml @param {import("../kit/draft.js").Change[]} changes
+ */
 export async function editToml(toml, changes) {
   const edits = changes.map(({ path, value }) => ({ path, valueJson: JSON.stringify(value) ?? "" }));
   return (await connection.call("ConfigEditorService/EditRoutingConfig", { toml, edits })).toml;

@@ -26,7 +26,10 @@ const CHECK_DELAY_MS = 500;
 const storageKey = () => `routingEdit.${me().name}`;
 const loadActive = () => connection.call("ClusterService/GetRoutingConfig", {});
 
-/** Moves the caret to a line and a column, both from 1, and scrolls to it. @param {HTMLTextAreaElement} area @param {api.ValidationError} place */
+/**
+ * Moves the caret to a line and a column, both from 1, and scrolls to it.
+ * @param {HTMLTextAreaElement} area @param {api.ValidationError} place
+ */
 function jumpTo(area, { line, column }) {
   const lines = area.value.split("\n");
   const before = [...lines.slice(0, line - 1), [...(lines[line - 1] ?? "")].slice(0, column - 1).join("")].join("\n");
@@ -37,17 +40,20 @@ function jumpTo(area, { line, column }) {
 
 /**
  * Text with line numbers. It is read-only without `onInput`.
- * @param {{text: string, label: string, marked?: number[], area?: {current: HTMLTextAreaElement | null}, onInput?: (text: string) => void}} props
+ * @param {{text: string, label: string, marked?: number[], area?: {current: HTMLTextAreaElement | null},
+ *   onInput?: (text: string) => void}} props
  */
 export function Source({ text, label, marked = [], area, onInput }) {
   const gutter = useRef(/** @type {HTMLElement | null} */ (null));
   const numbers = text.split("\n").map((_, at) => (marked.includes(at + 1) ? `● ${at + 1}` : at + 1));
   /** @typedef {{currentTarget: HTMLTextAreaElement}} AreaEvent */
+  /** @param {AreaEvent} event */
+  const onScroll = (event) => gutter.current?.style.setProperty("translate", `0 ${-event.currentTarget.scrollTop}px`);
   return html`<div class="source">
     <div class="gutter" aria-hidden="true"><pre ref=${gutter}>${numbers.join("\n")}</pre></div>
-    <textarea ref=${area} aria-label=${label} value=${text} readonly=${!onInput} wrap="off" spellcheck=${false} autocapitalize="none" dir="ltr"
-      onInput=${(/** @type {AreaEvent} */ event) => onInput?.(event.currentTarget.value)}
-      onScroll=${(/** @type {AreaEvent} */ event) => gutter.current?.style.setProperty("translate", `0 ${-event.currentTarget.scrollTop}px`)} />
+    <textarea ref=${area} aria-label=${label} value=${text} readonly=${!onInput} wrap="off" dir="ltr"
+      spellcheck=${false} autocapitalize="none" onScroll=${onScroll}
+      onInput=${(/** @type {AreaEvent} */ event) => onInput?.(event.currentTarget.value)} />
   </div>`;
 }
 
@@ -90,20 +96,24 @@ function Workbench({ initial }) {
     update();
   }
   const discard = () => confirmAction(t("discardTitle"), t("discardText"), shared("discard"), finish);
+  const jump = (/** @type {api.ValidationError} */ place) => area.current && jumpTo(area.current, place);
+  const startReview = () => review({ base, toml: text, onRebase, onApplied: finish });
   const count = errors.current.length;
   return html`<div class="card editor">
     <header>
       <h2>routing.toml</h2>${badge(t("version", { version: base.version }))}${edit && badge(shared("unsaved"), "warn")}
-      <span class="end" role="status">${check.data && (count > 0 ? badge(t("problemCount", { count }), "bad") : badge(t("valid"), "ok"))}</span>
+      <span class="end" role="status">
+        ${check.data && (count > 0 ? badge(t("problemCount", { count }), "bad") : badge(t("valid"), "ok"))}
+      </span>
     </header>
     <${Source} text=${text} label=${t("editor")} area=${area} marked=${errors.current.map(({ line }) => line)}
       onInput=${(/** @type {string} */ next) => update({ base, text: next })} />
-    ${count > 0 && html`<${Problems} errors=${errors.current} onJump=${(/** @type {api.ValidationError} */ at) => area.current && jumpTo(area.current, at)} />`}
+    ${count > 0 && html`<${Problems} errors=${errors.current} onJump=${jump} />`}
     <${ErrorBanner} error=${check.error} />
     <footer>
       <span class="grow muted">${t("editorHint")}</span>
       <button type="button" class="btn" disabled=${!edit} onClick=${discard}>${shared("discard")}</button>
-      <button type="button" class="btn primary" disabled=${!edit} onClick=${() => review({ base, toml: text, onRebase, onApplied: finish })}>${t("review")}</button>
+      <button type="button" class="btn primary" disabled=${!edit} onClick=${startReview}>${t("review")}</button>
     </footer>
   </div>`;
 }

@@ -42,7 +42,8 @@ function EntryList({ schema, path }) {
     t(heading),
     (name) => summarize(valueAt(config, [schema.section, name, ...key.split(".").filter(Boolean)]) ?? fallback, key),
   ]);
-  return html`<${Page} title=${t(title)} text=${t(text)} actions=${html`<${AddButton} label=${t(add)} onClick=${() => navigate(`${path}?new`)} />`}>
+  return html`<${Page} title=${t(title)} text=${t(text)}
+    actions=${html`<${AddButton} label=${t(add)} onClick=${() => navigate(`${path}?new`)} />`}>
     ${whenLoaded(routing, (base) => list({
       label: t(title),
       rows: namesIn(base.config, schema.section),
@@ -70,7 +71,9 @@ function EntryForm({ schema, path, name, initial }) {
   const draft = useDraft(entry, fields);
   if (name === undefined) groups[0]?.fields.unshift(id);
   else if (existing === undefined && draft.changes.length === 0) {
-    return html`<${Empty} icon="search" tone="neutral" title=${t("notFound")}><a class="btn" href=${path}>${icon("arrow-left")}${t(schema.texts[0])}</a><//>`;
+    return html`<${Empty} icon="search" tone="neutral" title=${t("notFound")}>
+      <a class="btn" href=${path}>${icon("arrow-left")}${t(schema.texts[0])}</a>
+    <//>`;
   }
   async function submit() {
     const root = [schema.section, name ?? String(draft.input(id)).trim()];

@@ -31,7 +31,9 @@ function VersionList() {
       href: ({ version }) => `${PATH}/${version}`,
       columns: [
         [t("versionHeading"), ({ version }) => t("version", { version })],
-        [t("appliedAt"), (row) => html`<span class="row num">${dateTime(row.appliedWallMs)}${row === rows[0] && badge(t("active"), "ok")}</span>`],
+        [t("appliedAt"), (row) => html`<span class="row num">
+          ${dateTime(row.appliedWallMs)}${row === rows[0] && badge(t("active"), "ok")}
+        </span>`],
         [t("appliedBy"), (row) => row.appliedBy],
         [t("changes"), (row) => row.changes.join("; ") + (row.changesOmitted > 0 ? ` (+${row.changesOmitted})` : "")],
       ],
@@ -43,7 +45,8 @@ function VersionList() {
 /** @param {Version} target @param {Version} base */
 function restore(target, base) {
   const title = t("restoreTitle", { version: target.version });
-  review({ title, base, toml: target.toml, revertTo: target.version, onRebase: (latest) => restore(target, latest), onApplied: () => navigate(PATH) });
+  const onRebase = (/** @type {Version} */ latest) => restore(target, latest);
+  review({ title, base, toml: target.toml, revertTo: target.version, onRebase, onApplied: () => navigate(PATH) });
 }
 
 /** @param {{version: Int64}} props */
@@ -57,7 +60,9 @@ function VersionPage({ version }) {
   const { data } = query;
   const actions = data && (data.shown.version === data.active.version
     ? badge(t("active"), "ok")
-    : html`<button type="button" class="btn" onClick=${() => restore(data.shown, data.active)}>${icon("rotate-ccw")}${t("restore")}</button>`);
+    : html`<button type="button" class="btn" onClick=${() => restore(data.shown, data.active)}>
+      ${icon("rotate-ccw")}${t("restore")}
+    </button>`);
   return html`<${Page} title=${t("version", { version })} parent=${{ href: PATH, title: t("history") }} actions=${actions}>
     ${whenLoaded(query, ({ shown, previous }) => html`<div class="card editor">
       ${previous && html`<${Tabs} label=${t("history")} selected=${tab} onSelect=${setTab}

@@ -36,14 +36,21 @@ function integer(path, label, placeholder, rest = {}) {
   return field(path, t(label), { kind: "number", attributes: { placeholder, min: 1, max: 1_000_000 }, ...rest });
 }
 
-/** A choice between fixed values, of which the first is the default. @param {unknown} entry @param {string} key @param {Key} label @param {readonly Key[]} values */
+/**
+ * A choice between fixed values, of which the first is the default.
+ * @param {unknown} entry @param {string} key @param {Key} label @param {readonly Key[]} values
+ */
 function keyword(entry, key, label, values) {
   return field(key, t(label), { options: values.map((value) => [value, t(value)]), read: () => valueAt(entry, [key]) ?? values[0] });
 }
 
-/** A name from another section. It is required unless `none` labels its absence. @param {unknown} config @param {string} key @param {Key} label @param {Key} [none] */
+/**
+ * A name from another section. It is required unless `none` labels its absence.
+ * @param {unknown} config @param {string} key @param {Key} label @param {Key} [none]
+ */
 function reference(config, key, label, none, section = key) {
-  return field(key, t(label), { options: [["", none ? t(none) : ""], ...named(namesIn(config, section))], attributes: none ? {} : required });
+  const names = named(namesIn(config, section));
+  return field(key, t(label), { options: [["", none ? t(none) : ""], ...names], attributes: none ? {} : required });
 }
 
 /** One field for each declared skill or language. @param {unknown} config @param {"skill" | "language"} section */
@@ -54,7 +61,8 @@ function levels(config, section) {
 }
 
 export function timeZoneField() {
-  return field("time_zone", t("timeZone"), { options: named([...new Set(["UTC", ...Intl.supportedValuesOf("timeZone")])]), attributes: required });
+  const zones = new Set(["UTC", ...Intl.supportedValuesOf("timeZone")]);
+  return field("time_zone", t("timeZone"), { options: named([...zones]), attributes: required });
 }
 
 /** The wait before the overflow step that admits every agent. All other steps stay as they are. @param {unknown} queue */
@@ -74,7 +82,8 @@ function lastOverflowStep(queue) {
 
 /** @type {Schema["groups"]} */
 function queueGroups(config, queue) {
-  const text = (/** @type {string} */ key, /** @type {Key} */ label, hint = "") => field(["texts", key], t(label), { kind: "textarea", hint, attributes: { rows: 2 } });
+  const text = (/** @type {string} */ key, /** @type {Key} */ label, hint = "") =>
+    field(["texts", key], t(label), { kind: "textarea", hint, attributes: { rows: 2 } });
   return [
     { title: t("routing"), text: t("routingText"), fields: [
       keyword(queue, "strategy", "strategy", STRATEGIES),
@@ -139,7 +148,8 @@ export const SCHEMAS = {
     groups: () => details(field([], t("name"), { attributes: required })),
   },
   hours: {
-    section: "hours", icon: "clock", texts: ["hours", "hoursText", "addHours"], blank: {}, columns: [["timeZone", "time_zone"], ["rules", "open"]],
+    section: "hours", icon: "clock", texts: ["hours", "hoursText", "addHours"], blank: {},
+    columns: [["timeZone", "time_zone"], ["rules", "open"]],
     groups: () => details(timeZoneField(), field("open", t("rules"), { kind: "lines", hint: t("rulesHint"), attributes: { rows: 6 } })),
   },
   accounts: {
@@ -153,7 +163,8 @@ export const SCHEMAS = {
     ),
   },
   sites: {
-    section: "site", icon: "globe", texts: ["sites", "sitesText", "addSite"], blank: {}, columns: [["name", "name"], ["timeZone", "time_zone"]],
+    section: "site", icon: "globe", texts: ["sites", "sitesText", "addSite"], blank: {},
+    columns: [["name", "name"], ["timeZone", "time_zone"]],
     groups: () => details(field("name", t("name"), { attributes: required }), timeZoneField()),
   },
 };
