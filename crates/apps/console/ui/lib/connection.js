@@ -15,6 +15,8 @@ const PATIENCE_MS = 20_000;
 const BACKOFF_MAX_MS = 3_000;
 /** How often the page checks that its node still answers. A dead network does not close a stream. */
 const PROBE_INTERVAL_MS = 5_000;
+/** How long the page avoids a node that did not answer, as long as there is another one. */
+const AVOID_MS = 30_000;
 
 /** Returns a new idempotency key. Unlike `crypto.randomUUID`, this also works without TLS. */
 export function newId() {
@@ -57,6 +59,8 @@ export class Connection {
   #brokenStreams = signal(0);
   /** The node of each open stream. @type {Map<AbortController, string>} */
   #streams = new Map();
+  /** When each node last failed to answer. @type {Map<string, number>} */
+  #failedMs = new Map();
 
   /** True while the page's data may be stale. */
   reconnecting = computed(() => this.#unreachable.value || this.#brokenStreams.value > 0);
@@ -119,7 +123,7 @@ export class Connection {
       const [url, token] = [this.#target(avoidSite, attempt), anonymous ? "" : this.token];
       try {
         const response = await unary(url, method, request, { token, timeoutMs, signal });
-        this.#answered();
+        this.#answered(url);
         return response;
       } catch (thrown) {
         const error = toApiError(thrown);
@@ -181,7 +185,7 @@ export class Connection {
           const reason = response.ended.reason.replace("ERROR_REASON_", "");
           return new ApiError({ reason, message: reason, retryAfterMs: Number(response.ended.retryAfterMs) || (reason === "SLOW_CONSUMER" ? 1 : 0) });
         }
-        this.#answered();
+        this.#answered(url);
         try {
           onResponse(response);
         } catch (bug) {
@@ -197,7 +201,9 @@ export class Connection {
     }
   }
 
-  #answered() {
+  /** @param {string} url */
+  #answered(url) {
+    this.#failedMs.delete(url);
     this.lastContactMs = Date.now();
     this.#unreachable.value = false;
   }
@@ -221,6 +227,7 @@ export class Connection {
       return error.retryAfterMs > 0 && !LASTING_REASONS.has(error.reason) ? Math.max(error.retryAfterMs, backoffMs(attempt)) : undefined;
     }
     if (error.reason === "NETWORK") {
+      this.#failedMs.set(url, Date.now());
       for (const [stream, node] of this.#streams) if (node === url) stream.abort();
       if (url === this.url.peek()) this.#unreachable.value = true;
     }
@@ -232,7 +239,10 @@ export class Connection {
   #moveOn() {
     const endpoints = this.info.peek()?.endpoints ?? [];
     const urls = [...new Set([...endpoints.map(({ url }) => url), location.origin])];
-    this.url.value = urls[(urls.indexOf(this.url.peek()) + 1) % urls.length] ?? location.origin;
+    const next = urls.indexOf(this.url.peek()) + 1;
+    const inTurn = [...urls.slice(next), ...urls.slice(0, next)].filter((url) => url !== this.url.peek());
+    const isPromising = (/** @type {string} */ url) => Date.now() - (this.#failedMs.get(url) ?? 0) > AVOID_MS;
+    this.url.value = inTurn.find(isPromising) ?? inTurn[0] ?? location.origin;
   }
 }
 
