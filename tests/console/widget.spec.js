@@ -201,7 +201,8 @@ test("hostile text is harmless on a phone and in a web view", async ({ page, clu
   await expect(button(widget, "Chat öffnen")).toBeFocused();
 
   await page.goto(`${cluster.url}/widget?account=${team.account}&language=zh-TW`);
-  await expect(page.getByRole("button", { name: /開始對話|繼續對話/ })).toBeVisible();
+  await expect(page.getByRole("textbox", { name: "訊息" })).toBeVisible();
+  await expect(texts(page)).toHaveCount(3);
   await expect(page.getByRole("button", { name: /最小化|對話視窗/ })).toHaveCount(0);
   await expectAccessible(page, "widget-web-view");
 });
