@@ -4,7 +4,9 @@ import "./preferences.js";
 
 import { connection } from "../lib/connection.js";
 import { html, render } from "../lib/preact.js";
-import { principal, restoreSession } from "./session.js";
+import { route } from "./router.js";
+import { SCREENS } from "./screens.js";
+import { hasRole, principal, restoreSession } from "./session.js";
 import { Shell } from "./shell.js";
 import { SignInPage, isSignInLink } from "./sign-in.js";
 
@@ -12,6 +14,8 @@ function App() {
   return principal.value ? html`<${Shell} />` : html`<${SignInPage} />`;
 }
 
-await connection.start();
 if (!isSignInLink()) restoreSession();
+// The screen's modules load while the connection starts. `loadScreens` reports a failure.
+SCREENS.find(({ name, role }) => name === route.value.segments[0] && hasRole(role))?.load().catch(() => {});
+await connection.start();
 render(html`<${App} />`, document.body);

@@ -8,7 +8,7 @@ import { Avatar, plain } from "../components/text.js";
 import { connection } from "../lib/connection.js";
 import { number } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
-import { html, useState } from "../lib/preact.js";
+import { html, useLayoutEffect, useState } from "../lib/preact.js";
 import { SignOutDialog, SkillsDialog, StatusDialog, reasonLabel } from "./agent-dialogs.js";
 import { STATES, STATE_TONES, inState, matching, nameOf, stateOf } from "./agent-state.js";
 import { useAgents } from "./data.js";
@@ -83,10 +83,19 @@ function Row({ agent, reasons, onAction }) {
   </tr>`;
 }
 
-/** @param {{all: api.AgentSummary[], listed: api.AgentSummary[], reasons: desk.Choice[], onAction: (action: Action) => void}} props */
-function Table({ all, listed, reasons, onAction }) {
+/**
+ * A new `filterKey` returns to the top of the first page. Unlike a `key`, it keeps the elements of rows that still match.
+ * @param {{
+ *   all: api.AgentSummary[], listed: api.AgentSummary[], filterKey: string, reasons: desk.Choice[], onAction: (action: Action) => void,
+ * }} props
+ */
+function Table({ all, listed, filterKey, reasons, onAction }) {
   const [wantedPage, setPage] = useState(0);
-  const { rows, container } = useSteadyRows(listed, (agent) => agent.agent);
+  const { rows, container } = useSteadyRows(listed, (agent) => agent.agent, filterKey);
+  useLayoutEffect(() => {
+    setPage(0);
+    container.ref.current?.scrollTo(0, 0);
+  }, [filterKey]);
   const lastPage = Math.max(0, Math.ceil(rows.length / PAGE_SIZE) - 1);
   const page = Math.min(wantedPage, lastPage);
   const shown = rows.slice(page * PAGE_SIZE, (page + 1) * PAGE_SIZE);
@@ -132,7 +141,7 @@ export function Agents() {
     ${whenLoaded(query, ({ missingCells }) => html`
       <${ErrorBanner} error=${query.error} /><${PartialBanner} cells=${missingCells} />
       <${StateBar} agents=${matches} />
-      <${Table} key=${JSON.stringify(filter)} all=${all} listed=${inState(matches, filter.state)} reasons=${reasons} onAction=${setAction} />`)}
+      <${Table} filterKey=${JSON.stringify(filter)} all=${all} listed=${inState(matches, filter.state)} reasons=${reasons} onAction=${setAction} />`)}
     ${action && html`<${action.dialog} agent=${action.agent} agents=${all} reasons=${reasons} onClose=${() => (setAction(undefined), query.reload())} />`}
   </section>`;
 }
