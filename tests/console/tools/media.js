@@ -23,17 +23,18 @@ const DEMO_PASSWORD = "dev";
 /** Mia's conversations. The customer speaks first, and the last conversation is the open one. */
 const CONVERSATIONS = [
   {
-    customer: { displayName: "陈雨桐", language: "zh", timeZone: "Asia/Shanghai" },
+    customer: { displayName: "陈雨桐", language: "zh" },
     tags: ["hotel"],
     turns: [["customer", "慕尼黑的酒店已经扣款了，但一直没收到确认单。"], ["agent", "陈女士您好，我马上帮您联系酒店。"], ["customer", "好的，我明天晚上入住。"]],
   },
   {
-    customer: { displayName: "Jonas Keller", language: "de", timeZone: "Europe/Berlin" },
+    customer: { displayName: "Jonas Keller", language: "de" },
     tags: ["baggage"],
     turns: [["customer", "Mein Koffer ist nicht in Lissabon angekommen."], ["agent", "Er wird heute Abend in Ihr Hotel geliefert."]],
   },
   {
-    customer: { displayName: "Hannah Moore", language: "en", timeZone: "America/New_York" },
+    customer: { displayName: "Hannah Moore", language: "en" },
+    details: { email: "hannah.moore@example.com", timeZone: "America/New_York", pageUrl: "https://meridian.example/trips/lisbon" },
     tags: ["delay", "rebooking", "vip"],
     turns: [
       ["customer", "My flight from Boston is three hours late, so I will miss my connection to Lisbon."],
@@ -63,10 +64,11 @@ async function saveScreenshot(page, name) {
 }
 
 /** Opens a conversation as a new visitor of the demo page. The result's `say` sends a message as that visitor. */
-async function openConversation(url, request) {
+async function openConversation(url, request, details) {
   const { token } = await apiClient(url)("AuthService/CreateVisitorToken", { account: "demo" });
   const api = patient(apiClient(url, token));
   const { conversationId } = await api("ConversationService/Open", { requestId: newId(), ...request });
+  if (details) await api("WidgetService/SetVisitorDetails", { requestId: newId(), conversationId, details });
   return { conversationId, say: (text) => api("ConversationService/Send", { requestId: newId(), conversationId, text }) };
 }
 
@@ -82,8 +84,8 @@ async function desk({ cluster, newPage }) {
   await signIn(page, cluster.urls.fra, "mia", "/desk", DEMO_PASSWORD);
   await goReady(page);
   const later = [];
-  for (const { customer, tags, turns: [[, opening], ...turns] } of CONVERSATIONS) {
-    const { conversationId, say } = await openConversation(cluster.urls.fra, { ...customer, text: opening });
+  for (const { customer, details, tags, turns: [[, opening], ...turns] } of CONVERSATIONS) {
+    const { conversationId, say } = await openConversation(cluster.urls.fra, { ...customer, text: opening }, details);
     await cluster.api("DeskService/TagConversation", { requestId: newId(), conversationId, add: tags });
     await acceptOffer(page);
     // A customer's last message is sent after Mia has moved on, so that it is unread.
