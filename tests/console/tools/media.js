@@ -34,7 +34,7 @@ const CONVERSATIONS = [
   },
   {
     customer: { displayName: "Hannah Moore", language: "en" },
-    details: { email: "hannah.moore@example.com", timeZone: "America/New_York", pageUrl: "https://meridian.example/trips/lisbon" },
+    details: { email: "hannah@example.com", timeZone: "America/New_York", pageUrl: "https://example.com/lisbon" },
     tags: ["delay", "rebooking", "vip"],
     turns: [
       ["customer", "My flight from Boston is three hours late, so I will miss my connection to Lisbon."],
@@ -168,7 +168,7 @@ async function failover({ cluster, newPage }) {
   await asCustomer("Saturday morning, please.");
   await asAgent("Done. You leave on Saturday at 9:40.");
   await asCustomer("Perfect, thank you!");
-  await film.hold(1_000);
+  await film.hold(2_000);
   await film.save(`${IMAGES}failover.gif`);
   await checkSize("failover.gif", GIF_BYTES_MAX);
 }
