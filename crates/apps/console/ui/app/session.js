@@ -61,8 +61,9 @@ export async function signOut() {
   renewal?.resolve(false);
   await Promise.allSettled([...beforeSignOut].map((finish) => finish()));
   await connection.call("AuthService/SignOut", { requestId: newId() }, { patienceMs: 3_000 }).catch(() => {});
-  save("session", undefined, "sessionStorage");
-  if (load("session", NONE).token === connection.token) save("session", undefined);
+  // Without a session of its own, this tab would continue with another tab's.
+  save("session", NONE, "sessionStorage");
+  if (load("session", NONE).principal?.name === principal.peek()?.name) save("session", undefined);
   location.assign("/sign-in");
 }
 

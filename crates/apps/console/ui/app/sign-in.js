@@ -42,7 +42,8 @@ async function followSignInLink() {
   navigate(/^\/[a-z]/.test(next) ? next : "/sign-in", { replace: true });
   const name = query.get("demo");
   if (name) return connection.info.peek()?.dev && signIn({ name, password: "dev" });
-  if (query.has("error")) throw new ApiError({ message: query.get("error") ?? "" });
+  // Only the answer to this tab's own attempt is shown, because a link can carry any text.
+  if (sso.attempt && query.has("error")) throw new ApiError({ message: query.get("error") ?? "" });
   const request = { attempt: sso.attempt, code: query.get("code") ?? "", state: query.get("state") ?? "" };
   startSession(await connection.call("AuthService/FinishSso", request, OPTIONS));
 }

@@ -17,6 +17,8 @@ import { Score, customerName, hasEnded, isAnonymous, languageName } from "./summ
 
 /** The widget stores the visitor's details after it opens the conversation, so the first read can miss them. */
 const VISITOR_POLL_MS = 10_000;
+/** A value without spaces, such as an email address or a URL, that does not fit beside its label. */
+const LONG_WORD = /^[!-~]{22,}$/;
 
 /** The selected tab, which stays the same from one conversation to the next. */
 const tab = signal("customer");
@@ -31,9 +33,14 @@ function localTime(timeZone) {
   }
 }
 
-/** One row of a list of facts, or nothing if the value is empty. @param {string} label @param {import("../lib/preact.js").Children} value */
-function fact(label, value) {
-  return value ? html`<dt>${stripBidiControls(label)}</dt><dd>${typeof value === "string" ? plain(value) : value}</dd>` : null;
+/**
+ * One row of a list of facts, or nothing if `text` is empty. A long address gets a line of its own instead of breaking.
+ * @param {string} label @param {string | false} text @param {import("../lib/preact.js").Children} [markup] Shown in place of `text`.
+ */
+function fact(label, text, markup) {
+  if (!text) return null;
+  const attributes = LONG_WORD.test(text) ? { class: "own-line", title: text } : {};
+  return html`<dt>${stripBidiControls(label)}</dt><dd ...${attributes}>${markup ?? plain(text)}</dd>`;
 }
 
 /** @param {{conversation: api.ConversationSummary}} props */
@@ -73,7 +80,7 @@ function Visitor({ conversation }) {
     ${sectionBody(query, ({ details }) => details && html`<dl class="facts">
       ${fact(t("email"), details.email)}
       ${fact(t("localTime"), localTime(details.timeZone))}
-      ${fact(t("page"), details.pageUrl && html`<${MessageText} text=${details.pageUrl} />`)}
+      ${fact(t("page"), details.pageUrl, html`<${MessageText} text=${details.pageUrl} />`)}
     </dl>`)}
   <//>`;
 }

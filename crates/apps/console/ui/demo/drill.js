@@ -51,7 +51,7 @@ export function Drill() {
   const isRunning = remainingMs > 0 && (!isUp(SITE) || remainingMs > DURATION_MS - ONSET_MS);
   const isDown = isRunning || isUp(SITE) === false;
   return html`<ul class="sites" aria-label=${t("sites")} aria-live="polite">
-      ${sites.map((site) => html`<${Site} key=${site} site=${site} isUp=${isUp(site)} />`)}
+      ${sites.map((site) => html`<${Site} key=${site} site=${site} isUp=${site === SITE && isRunning ? false : isUp(site)} />`)}
     </ul>
     <div class="row actions">
       <button type="button" class="btn ${isDown ? "" : "danger"}" aria-busy=${action.busy} onClick=${() => action.run(isDown ? end : start)}>

@@ -77,6 +77,12 @@ export class Connection {
     void (async () => {
       for (;;) {
         await sleep(PROBE_INTERVAL_MS);
+        // A stream stays at its node when requests move to another.
+        for (const [stream, url] of this.#streams) {
+          if (url === this.url.peek()) continue;
+          unary(url, "ConsoleService/GetConsoleInfo", {}, { token: "", timeoutMs: ATTEMPT_MS })
+            .catch((error) => error instanceof ApiError || stream.abort());
+        }
         await this.#probe();
       }
     })();

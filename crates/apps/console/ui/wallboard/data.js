@@ -3,13 +3,14 @@
 import { route } from "../app/router.js";
 import { me } from "../app/session.js";
 import { toastError } from "../components/toast.js";
-import { connection } from "../lib/connection.js";
+import { connection, sleep } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { useEffect, useState } from "../lib/preact.js";
 
 const LIVE_INTERVAL_MS = 2_000;
 const AGENTS_INTERVAL_MS = 3_000;
 const TREND_INTERVAL_MS = 15_000;
+const REOPEN_MS = 10_000;
 
 /** The periods of the trends, in minutes. */
 export const PERIODS = [15, 60, 240];
@@ -49,9 +50,16 @@ export function useStats() {
   useEffect(() => {
     const controller = new AbortController();
     const request = () => ({ intervalMs: LIVE_INTERVAL_MS });
-    connection
-      .stream("SupervisorService/WatchRealtimeStats", request, (update) => update.stats && setStats(update.stats), controller.signal)
-      .catch(toastError);
+    const { signal } = controller;
+    // A wallboard runs unattended, so it also tries again after a refusal.
+    void (async () => {
+      for (let round = 0; !signal.aborted; round++) {
+        await connection
+          .stream("SupervisorService/WatchRealtimeStats", request, (update) => update.stats && setStats(update.stats), signal)
+          .catch((error) => round === 0 && toastError(error));
+        await sleep(REOPEN_MS, signal);
+      }
+    })();
     return () => controller.abort();
   }, []);
   return stats;
