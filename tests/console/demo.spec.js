@@ -46,6 +46,9 @@ test("a newcomer chats, answers, takes Frankfurt down and keeps chatting", async
     await guide.getByRole("button", { name: "Take Frankfurt down" }).click();
     await expect(guide.getByRole("timer")).toContainText(/Back in [12]:\d\d/);
     await expect(frankfurt).toContainText("Down");
+    // The guide reports the outage as soon as the drill is accepted, so only the cluster can confirm it.
+    const nodes = async () => (await demo.api("ClusterService/GetStatus")).nodes;
+    await expect.poll(async () => (await nodes()).some(({ site, reachable }) => site === "fra" && reachable)).toBe(false);
     await send(widget, "Saturday, please.");
     await expect(deskTranscript(desk).getByText("Saturday, please.")).toHaveCount(1);
     await reply(desk, "Done.");

@@ -1,44 +1,8 @@
 // The conversations screen: monitoring, a supervisor's actions and their audit entries, and the details panel.
 
-import { serverStream } from "../../crates/apps/console/ui/lib/connect.js";
-import { apiClient } from "./support/cluster.js";
+import { follow, startAgent } from "./support/agent.js";
 import { acceptOffer, goReady, reply, transcript } from "./support/desk.js";
-import { HOSTILE, PASSWORD, createTeam, expect, expectAccessible, newId, signIn, test as base } from "./support/fixtures.js";
-
-const test = base.extend({
-  /** Opens a stream until the test ends, and returns the array that collects its responses. */
-  follow: async ({ cluster }, use) => {
-    const controller = new AbortController();
-    await use((method, request, token, onResponse) => {
-      const [responses, { signal }] = [[], controller];
-      void (async () => {
-        // The server can end a stream, and expects the client to open it again.
-        do {
-          for await (const response of serverStream(cluster.url, method, request, { token, signal })) {
-            responses.push(response);
-            await onResponse?.(response);
-          }
-        } while (responses.at(-1)?.ended);
-      })().catch((error) => signal.aborted || Promise.reject(error));
-      return responses;
-    });
-    controller.abort();
-  },
-  /** Logs in a ready agent who accepts every offer, and returns the responses on their stream. */
-  startAgent: async ({ cluster, follow }, use) => {
-    const timers = [];
-    await use(async (agent) => {
-      const { token } = await apiClient(cluster.url)("AuthService/SignIn", { name: agent, password: PASSWORD });
-      const api = apiClient(cluster.url, token);
-      const hello = { agent, requestId: newId(), deviceId: newId(), status: { ready: true } };
-      const { session, heartbeatMs } = await api("AgentService/LogIn", hello);
-      timers.push(setInterval(() => api("AgentService/Heartbeat", { agent, session }).catch(() => {}), Number(heartbeatMs)));
-      const accept = ({ offerId, ownerEpoch }) => api("AgentService/AcceptOffer", { agent, session, requestId: newId(), offerId, ownerEpoch });
-      return follow("AgentService/AgentSession", { hello: { ...hello, requestId: newId(), session } }, token, ({ offer }) => offer && accept(offer));
-    });
-    timers.forEach(clearInterval);
-  },
-});
+import { HOSTILE, createTeam, expect, expectAccessible, newId, signIn, test } from "./support/fixtures.js";
 
 const button = (scope, name) => scope.getByRole("button", { name, exact: true });
 const details = (page) => page.getByRole("region", { name: "Details" });
@@ -74,10 +38,11 @@ async function expectNoOverflow(page) {
   expect(await page.locator("html, main, main .scroll").evaluateAll(tooWide)).toEqual([]);
 }
 
-test("a supervisor monitors, whispers and barges in, and only the barge reaches the customer", async ({ page, cluster, team, startAgent, follow }) => {
-  const agentStream = await startAgent(team.agent);
+test("a supervisor monitors, whispers and barges in, and only the barge reaches the customer", async ({ page, cluster, team, ended }) => {
+  const agentStream = await startAgent(cluster.url, team.agent, ended);
   const { conversationId, api: customer } = await team.openConversation("My booking is missing", HOSTILE);
-  const customerStream = follow("ConversationService/StreamConversation", { start: { conversationId } }, "dev");
+  const [customerStream, request] = [[], { start: { conversationId } }];
+  void follow(cluster.url, "ConversationService/StreamConversation", request, { token: "dev", signal: ended }, (it) => customerStream.push(it));
   const visitor = { email: "casey@example.com", timeZone: "Asia/Shanghai", pageUrl: "https://example.com/help" };
   await customer("WidgetService/SetVisitorDetails", { requestId: newId(), conversationId, details: visitor });
 
@@ -126,7 +91,7 @@ test("a supervisor monitors, whispers and barges in, and only the barge reaches 
   await expect.poll(() => auditedActions(cluster, team.supervisor, conversationId)).toEqual(expect.arrayContaining(["GetTranscript", "Whisper", "Barge"]));
 });
 
-test("a supervisor assigns, transfers, requeues and closes, and each action is audited", async ({ page, cluster, team, startAgent }) => {
+test("a supervisor assigns, transfers, requeues and closes, and each action is audited", async ({ page, cluster, team, ended }) => {
   const other = await createTeam(cluster);
   const { conversationId } = await team.openConversation();
   const expectAt = (place) => expect.poll(() => whereIs(cluster, conversationId)).toBe(place);
@@ -144,7 +109,7 @@ test("a supervisor assigns, transfers, requeues and closes, and each action is a
   await button(dialog, "Assign").click();
   await expect(dialog.getByRole("alert")).toHaveText("The agent is offline.");
   await expectAccessible(page, "supervisor-assign");
-  await startAgent(team.colleague);
+  await startAgent(cluster.url, team.colleague, ended);
   await expectAt(`ACTIVE ${team.queue} ${team.colleague}`);
   await button(dialog, "Cancel").click();
 
@@ -159,7 +124,7 @@ test("a supervisor assigns, transfers, requeues and closes, and each action is a
   await confirm(page, "Assign", "Ben is back");
   await expectAt(`ACTIVE ${team.queue} ${team.colleague}`);
 
-  await startAgent(team.agent);
+  await startAgent(cluster.url, team.agent, ended);
   await expect(header(page)).toContainText("Active");
   await chooseFromMenu(page, "Transfer");
   await button(dialog, "Agent").click();

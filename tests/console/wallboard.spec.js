@@ -6,12 +6,6 @@ import { HOSTILE, PASSWORD, createTeam, expect, expectAccessible, newId, signIn,
 import { SAMPLE_ROUTING, startProcesses } from "./support/processes.js";
 
 const test = base.extend({
-  /** A signal that fires when the test ends. */
-  ended: async ({}, use) => {
-    const controller = new AbortController();
-    await use(controller.signal);
-    controller.abort();
-  },
   /** A cluster of three processes for this test alone. */
   processes: async ({}, use) => {
     const cluster = await startProcesses({ sites: ["sha", "fra", "iad"], routing: SAMPLE_ROUTING });

@@ -94,6 +94,12 @@ export const test = base.extend({
     { scope: "worker", timeout: 120_000 },
   ],
   team: async ({ cluster }, use) => use(await createTeam(cluster)),
+  /** A signal that fires when the test ends. */
+  ended: async ({}, use) => {
+    const controller = new AbortController();
+    await use(controller.signal);
+    controller.abort();
+  },
   context: async ({ context }, use) => {
     const problems = [];
     watchForProblems(context, problems);
