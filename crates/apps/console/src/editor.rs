@@ -11,6 +11,8 @@ use requests::errors::field_invalid;
 use requests::{limits, validate};
 use serde_json::{Map, Value as Json};
 use toml_edit::{Array, ArrayOfTables, DocumentMut, InlineTable, Item, Table, Value};
+use toml_parser::Source;
+use toml_parser::lexer::TokenKind;
 
 use crate::v1::{ConfigEdit, EditRoutingConfigRequest, EditRoutingConfigResponse};
 
@@ -18,6 +20,8 @@ const EDITS_MAX: usize = 256;
 const PATH_SEGMENTS_MAX: usize = 8;
 /// New tables that are nested more deeply than this are inline.
 const HEADER_DEPTH_MAX: usize = 2;
+/// Maximum nesting of one header or one key with its value.
+const NESTING_MAX: usize = 32;
 const VALUE_FIELD: &str = "edits.value_json";
 
 /// Applies the edits of `request`. Fails with `FIELD_INVALID` if the text or an edit is malformed.
@@ -46,6 +50,10 @@ pub(crate) fn edit(
 }
 
 fn parse(field: &str, text: &str) -> Result<DocumentMut, Refusal> {
+    if is_nested_too_deeply(text) {
+        let problem = format!("is nested more than {NESTING_MAX} levels deep");
+        return Err(field_invalid(field, problem));
+    }
     text.parse().map_err(|error: toml_edit::TomlError| {
         let before = text.bytes().take(error.span().map_or(0, |span| span.start));
         let line = before.filter(|byte| *byte == b'\n').count() + 1;
@@ -54,6 +62,37 @@ fn parse(field: &str, text: &str) -> Result<DocumentMut, Refusal> {
             format!("is not valid TOML at line {line}: {}", error.message()),
         )
     })
+}
+
+/// Returns true if brackets and dotted keys together exceed [`NESTING_MAX`]. `toml_edit` limits
+/// each to 80 separately, which allows a document that is deep enough to overflow the stack.
+fn is_nested_too_deeply(text: &str) -> bool {
+    // The token that closes each open bracket, and the depth inside that bracket.
+    let mut open = Vec::<(TokenKind, usize)>::new();
+    let mut depth = 0;
+    for token in Source::new(text).lex() {
+        match token.kind() {
+            TokenKind::Dot => depth += 1,
+            TokenKind::LeftCurlyBracket => {
+                depth += 1;
+                open.push((TokenKind::RightCurlyBracket, depth));
+            }
+            TokenKind::LeftSquareBracket => {
+                depth += 1;
+                open.push((TokenKind::RightSquareBracket, depth));
+            }
+            TokenKind::Comma => depth = open.last().map_or(0, |(_, inside)| *inside),
+            TokenKind::Newline if open.is_empty() => depth = 0,
+            kind if open.last().is_some_and(|(closing, _)| *closing == kind) => {
+                open.pop();
+            }
+            _ => {}
+        }
+        if depth > NESTING_MAX {
+            return true;
+        }
+    }
+    false
 }
 
 fn apply(root: &mut Item, edit: &ConfigEdit) -> Result<(), Refusal> {

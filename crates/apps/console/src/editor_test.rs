@@ -87,3 +87,13 @@ fn malformed_input_is_refused() {
         );
     }
 }
+
+#[test]
+fn dotted_keys_in_nested_inline_tables_are_refused() {
+    let level = format!("{{ {} = ", ["a"; 70].join("."));
+    let deep = format!("b = {}1{}", level.repeat(70), " }".repeat(70));
+    let refusal = edited(&deep, "c", "1").unwrap_err();
+    assert_eq!(refusal.reason(), ErrorReason::FieldInvalid);
+    let wide = format!("b = [{}] # {deep}\n", "{ a.a = 1.5 }, ".repeat(70));
+    edited(&wide, "c", "1").unwrap();
+}
