@@ -191,6 +191,8 @@ test("colleagues are mentioned, consulted and given conversations", async ({ pag
   await ben.getByRole("link", { name: /Ada Lovelace.*Please look/ }).click();
   await expect(transcript(ben)).toContainText(`Please look, @${team.colleague}`);
   await expect(ben.getByRole("tab", { name: "Mentions", exact: true })).toBeVisible();
+  await expect(page.getByLabel("Add a tag")).toHaveCount(1);
+  await expect(ben.getByLabel("Add a tag")).toHaveCount(0);
 
   await button(page, "More actions").click();
   await page.getByRole("menuitem", { name: "Consult a colleague" }).click();

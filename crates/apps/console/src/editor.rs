@@ -6,22 +6,21 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use codec::routing_toml::check_nesting;
 use proto_api::v1::Refusal;
 use requests::errors::field_invalid;
 use requests::{limits, validate};
 use serde_json::{Map, Value as Json};
 use toml_edit::{Array, ArrayOfTables, DocumentMut, InlineTable, Item, Table, Value};
-use toml_parser::Source;
-use toml_parser::lexer::TokenKind;
 
 use crate::v1::{ConfigEdit, EditRoutingConfigRequest, EditRoutingConfigResponse};
 
 const EDITS_MAX: usize = 256;
+/// Maximum size in bytes of the paths and values of all edits together.
+const EDITS_BYTES_MAX: usize = limits::ROUTING_CONFIG_BYTES_MAX;
 const PATH_SEGMENTS_MAX: usize = 8;
 /// New tables that are nested more deeply than this are inline.
 const HEADER_DEPTH_MAX: usize = 2;
-/// Maximum nesting of one header or one key with its value.
-const NESTING_MAX: usize = 32;
 const VALUE_FIELD: &str = "edits.value_json";
 
 /// Applies the edits of `request`. Fails with `FIELD_INVALID` if the text or an edit is malformed.
@@ -31,6 +30,12 @@ pub(crate) fn edit(
     validate::max_bytes("toml", &request.toml, limits::ROUTING_CONFIG_BYTES_MAX)?;
     if request.edits.len() > EDITS_MAX {
         let problem = format!("has more than {EDITS_MAX} entries");
+        return Err(field_invalid("edits", problem));
+    }
+    let edits = request.edits.iter();
+    let texts = edits.flat_map(|edit| edit.path.iter().chain([&edit.value_json]));
+    if texts.map(String::len).sum::<usize>() > EDITS_BYTES_MAX {
+        let problem = format!("has more than {EDITS_BYTES_MAX} bytes of paths and values");
         return Err(field_invalid("edits", problem));
     }
     let mut document = parse("toml", &request.toml)?;
@@ -50,10 +55,12 @@ pub(crate) fn edit(
 }
 
 fn parse(field: &str, text: &str) -> Result<DocumentMut, Refusal> {
-    if is_nested_too_deeply(text) {
-        let problem = format!("is nested more than {NESTING_MAX} levels deep");
-        return Err(field_invalid(field, problem));
-    }
+    check_nesting(text).map_err(|error| {
+        field_invalid(
+            field,
+            format!("is {} at line {}", error.message, error.line),
+        )
+    })?;
     text.parse().map_err(|error: toml_edit::TomlError| {
         let before = text.bytes().take(error.span().map_or(0, |span| span.start));
         let line = before.filter(|byte| *byte == b'\n').count() + 1;
@@ -62,37 +69,6 @@ fn parse(field: &str, text: &str) -> Result<DocumentMut, Refusal> {
             format!("is not valid TOML at line {line}: {}", error.message()),
         )
     })
-}
-
-/// Returns true if brackets and dotted keys together exceed [`NESTING_MAX`]. `toml_edit` limits
-/// each to 80 separately, which allows a document that is deep enough to overflow the stack.
-fn is_nested_too_deeply(text: &str) -> bool {
-    // The token that closes each open bracket, and the depth inside that bracket.
-    let mut open = Vec::<(TokenKind, usize)>::new();
-    let mut depth = 0;
-    for token in Source::new(text).lex() {
-        match token.kind() {
-            TokenKind::Dot => depth += 1,
-            TokenKind::LeftCurlyBracket => {
-                depth += 1;
-                open.push((TokenKind::RightCurlyBracket, depth));
-            }
-            TokenKind::LeftSquareBracket => {
-                depth += 1;
-                open.push((TokenKind::RightSquareBracket, depth));
-            }
-            TokenKind::Comma => depth = open.last().map_or(0, |(_, inside)| *inside),
-            TokenKind::Newline if open.is_empty() => depth = 0,
-            kind if open.last().is_some_and(|(closing, _)| *closing == kind) => {
-                open.pop();
-            }
-            _ => {}
-        }
-        if depth > NESTING_MAX {
-            return true;
-        }
-    }
-    false
 }
 
 fn apply(root: &mut Item, edit: &ConfigEdit) -> Result<(), Refusal> {
@@ -113,6 +89,7 @@ fn apply(root: &mut Item, edit: &ConfigEdit) -> Result<(), Refusal> {
                 return Ok(());
             }
             set(parent, name, &Json::Object(Map::new()), index + 1)?;
+            tidy(parent);
             if let Some(created) = parent.get_mut(name).and_then(Item::as_table_mut) {
                 created.set_implicit(true);
             }
@@ -120,7 +97,9 @@ fn apply(root: &mut Item, edit: &ConfigEdit) -> Result<(), Refusal> {
         let child = parent.as_table_like_mut().and_then(|it| it.get_mut(name));
         parent = child.ok_or_else(not_a_table)?;
     }
-    set(parent, key, &json, edit.path.len())
+    set(parent, key, &json, edit.path.len())?;
+    tidy(parent);
+    Ok(())
 }
 
 fn not_a_table() -> Refusal {
@@ -135,19 +114,25 @@ fn set(parent: &mut Item, key: &str, json: &Json, depth: usize) -> Result<(), Re
         table.remove(key);
     } else if let Some(item) = table.get_mut(key) {
         if !update(item, json, depth)? {
+            *item = new_item(json, depth, is_inline)?;
             // The key's spacing suits only the kind of item that it had.
-            table.remove(key);
-            table.insert(key, new_item(json, depth, is_inline)?);
+            if let Some(mut key) = table.key_mut(key) {
+                key.fmt();
+            }
         }
     } else {
         table.insert(key, new_item(json, depth, is_inline)?);
     }
-    if let Some(inline) = parent.as_inline_table_mut()
+    Ok(())
+}
+
+/// Normalizes the spacing of an inline table that is on one line. Visits every key.
+fn tidy(table: &mut Item) {
+    if let Some(inline) = table.as_inline_table_mut()
         && is_single_line(inline)
     {
         inline.fmt();
     }
-    Ok(())
 }
 
 /// Returns true if no line break, and so no comment, precedes a key or the closing brace.
@@ -186,16 +171,18 @@ fn update(item: &mut Item, json: &Json, depth: usize) -> Result<bool, Refusal> {
 
 /// Makes the keys of `table` equal to `fields`.
 fn merge(table: &mut Item, fields: &Map<String, Json>, depth: usize) -> Result<(), Refusal> {
-    let keys = table.as_table_like().ok_or_else(not_a_table)?.iter();
-    let stale = keys.filter(|(key, _)| !fields.contains_key(*key));
-    let stale: Vec<String> = stale.map(|(key, _)| key.to_owned()).collect();
-    for key in stale {
-        set(table, &key, &Json::Null, depth + 1)?;
+    // One pass, because removing a single key shifts all later ones.
+    let is_kept = |key: &str| fields.get(key).is_some_and(|json| !json.is_null());
+    match table {
+        Item::Table(table) => table.retain(|key, _| is_kept(key)),
+        Item::Value(Value::InlineTable(table)) => table.retain(|key, _| is_kept(key)),
+        _ => return Err(not_a_table()),
     }
     let (name, others): (Vec<_>, Vec<_>) = fields.iter().partition(|(key, _)| *key == "name");
     for (key, json) in name.into_iter().chain(others) {
         set(table, key, json, depth + 1)?;
     }
+    tidy(table);
     Ok(())
 }
 

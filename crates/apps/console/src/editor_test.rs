@@ -97,3 +97,34 @@ fn dotted_keys_in_nested_inline_tables_are_refused() {
     let wide = format!("b = [{}] # {deep}\n", "{ a.a = 1.5 }, ".repeat(70));
     edited(&wide, "c", "1").unwrap();
 }
+
+#[test]
+fn edits_are_limited_in_total_size() {
+    // The text is unchanged, so only the limit on the edits can refuse them.
+    let padded = ConfigEdit {
+        path: vec!["a".to_owned()],
+        value_json: format!("1{}", " ".repeat(600 * 1024)),
+    };
+    let request = |count| EditRoutingConfigRequest {
+        toml: "a = 1\n".to_owned(),
+        edits: vec![padded.clone(); count],
+    };
+    edit(&request(1)).unwrap();
+    let refusal = edit(&request(2)).unwrap_err();
+    assert_eq!(refusal.reason(), ErrorReason::FieldInvalid);
+}
+
+#[test]
+fn every_key_of_a_large_inline_table_can_be_replaced() {
+    let join = |entry: fn(u32) -> String| Vec::from_iter((10_000..20_000).map(entry)).join(", ");
+    let old = format!("a = {{ {} }}\n", join(|n| format!("old{n} = 1")));
+    let value = format!("{{ {} }}", join(|n| format!("\"new{n}\": 1")));
+    let new = format!("a = {{ {} }}\n", join(|n| format!("new{n} = 1")));
+    assert_eq!(edited(&old, "a", &value).unwrap(), new);
+}
+
+#[test]
+fn empty_list_replaces_an_array_of_tables() {
+    let text = edited(FILE, "intake", "[]").unwrap();
+    assert!(text.starts_with("intake = []\n"), "{text}");
+}

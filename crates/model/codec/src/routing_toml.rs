@@ -8,6 +8,7 @@
 mod diff;
 mod eligibility;
 mod keywords;
+mod nesting;
 mod queues;
 mod reader;
 mod render;
@@ -24,6 +25,7 @@ use crate::routing_config::validate_routing_config;
 use reader::TomlReader;
 
 pub use diff::{DifferenceKind, KeyDifference, SectionDifference, differences};
+pub use nesting::check_nesting;
 pub use render::render;
 pub use values::format_duration;
 
@@ -104,6 +106,7 @@ fn read(
     text: &str,
     check: impl Fn(&RoutingConfig) -> Vec<RoutingValidationError>,
 ) -> Result<RoutingConfig, Vec<RoutingTomlError>> {
+    check_nesting(text).map_err(|error| vec![error])?;
     let document = Document::parse(text).map_err(|error| vec![syntax_error(text, &error)])?;
     let mut reader = TomlReader::new(text);
     let root = reader.root(document.as_table());

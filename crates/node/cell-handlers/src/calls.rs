@@ -153,7 +153,7 @@ impl LeaderHandler {
                     ..request.clone()
                 })
             };
-            let done = self.transfer_to_site(&request.conversation_id, site, to_agent);
+            let done = self.transfer_to_site(&request.conversation_id, site, None, to_agent);
             done.await.map_err(ActionFailure::into_refusal)?;
             return Ok(SupervisorServiceTransferConversationResponse {});
         }

@@ -304,3 +304,26 @@ async fn agent_of_another_cell_can_whisper_and_receive_a_transfer_to_their_site(
     let last = decisions.last().unwrap();
     assert_eq!((&*last.decision, &*last.agent), ("personal_queue", "bo"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn transfer_to_a_site_checks_ownership_before_it_searches() {
+    let node = TestCell::start().await;
+    let (ana, id) = assigned_to_ana(&node).await;
+    for (name, reason) in [
+        ("bo", ErrorReason::NotOwner),
+        ("ana", ErrorReason::AgentNotReady),
+    ] {
+        let request = Some(Action::Transfer(TransferConversationRequest {
+            agent: name.into(),
+            session: ana.session,
+            request_id: "t1".into(),
+            conversation_id: id.clone(),
+            owner_epoch: owner_epoch(&node, &id).await,
+            target: Some(transfer_conversation_request::Target::ToSite("fra".into())),
+            ..Default::default()
+        }));
+        let action = Some(AgentSessionRequest { request });
+        let refused = refusal(&node, &agent(name), AgentActionRequest { action }).await;
+        assert_eq!(refused, Some(reason));
+    }
+}

@@ -60,19 +60,26 @@ impl LeaderHandler {
             let command = convert::action(&request, identity, status)?;
             command.ok_or_else(|| internal("a transfer produced no command"))
         };
-        self.transfer_to_site(&action.conversation_id, site, to_agent)
-            .await
+        self.transfer_to_site(
+            &action.conversation_id,
+            site,
+            Some(&identity.agent),
+            to_agent,
+        )
+        .await
     }
 
     /// Transfers a conversation to an available agent at `site`. `to_agent` builds the direct
-    /// transfer to a given agent.
+    /// transfer to a given agent. `sender` is the agent who asks, or `None` for a supervisor.
     ///
     /// # Errors
-    /// Returns `FIELD_INVALID` for an unknown site, and `AGENT_NOT_READY` if no agent is available.
+    /// Returns `NOT_OWNER` if `sender` does not own the conversation, `FIELD_INVALID` for an unknown
+    /// site, and `AGENT_NOT_READY` if no agent is available.
     pub(super) async fn transfer_to_site(
         &self,
         conversation_id: &str,
         site: &str,
+        sender: Option<&AgentId>,
         to_agent: impl Fn(&AgentId) -> Result<Command, Refusal>,
     ) -> Result<CommandResult, ActionFailure> {
         let id = validate::conversation(conversation_id).map_err(ActionFailure::Remote)?;
@@ -80,7 +87,7 @@ impl LeaderHandler {
         if self.is_applied(id, site, &to_agent) {
             return Ok(CommandResult::Nothing);
         }
-        let agent = self.find_agent(&found, site).await;
+        let agent = self.find_agent(&found, site, sender).await;
         let result = match agent.and_then(|agent| to_agent(&agent)) {
             Ok(command) => self.perform(command).await,
             Err(refused) => Err(ActionFailure::Remote(refused)),
@@ -122,13 +129,24 @@ impl LeaderHandler {
 
     /// Asks the home cells of a site's agents for one who can take the conversation. There are
     /// several such cells only while the site's agents move to another cell.
-    async fn find_agent(&self, found: &Conversation, site: &str) -> Result<AgentId, Refusal> {
+    async fn find_agent(
+        &self,
+        found: &Conversation,
+        site: &str,
+        sender: Option<&AgentId>,
+    ) -> Result<AgentId, Refusal> {
         if found.phase.is_over() {
             let conversation = found.id;
             return Err(acd_refusal(&Domain::ConversationClosed { conversation }));
         }
+        // The ACD checks this too, but only after the search, whose refusal names the queue.
+        let owner = found.phase.owner();
+        if let Some(agent) = sender.filter(|agent| owner != Some(*agent)) {
+            let (agent, owner) = (agent.clone(), owner.cloned());
+            return Err(acd_refusal(&Domain::NotOwner { agent, owner }));
+        }
         let holders = found.phase.capacity_users().map(|(agent, _)| agent);
-        let holders = holders.chain(found.phase.owner());
+        let holders = holders.chain(owner);
         let request = FindAvailableAgentRequest {
             site: site.to_owned(),
             queue: found.queue.to_string(),

@@ -1,7 +1,8 @@
 //! Decides what a caller may do with a conversation.
 
 use proto_api::v1::{
-    ConversationState, ConversationSummary, GetConversationRequest, Principal, Refusal, Role,
+    ConversationState, ConversationSummary, ErrorReason, GetConversationRequest, Principal,
+    Refusal, Role, SupervisorServiceGetTranscriptRequest,
 };
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{internal, permission_denied};
@@ -40,21 +41,47 @@ impl Desk {
         id: &str,
         call: &ForwardCall,
     ) -> Result<ConversationSummary, Refusal> {
-        let (found, caller) = (self.readable(id, call).await?, principal(call)?);
-        let is_owner = !caller.agent.is_empty()
-            && caller.agent == found.agent
-            && found.state() != ConversationState::Offered;
-        let supervises = match caller.role() {
-            Role::Admin | Role::Integration => true,
-            Role::Supervisor => self.is_within_limits(caller, &found),
-            Role::Agent | Role::Customer | Role::Unspecified => false,
-        };
-        match is_owner || supervises {
+        let found = self.readable(id, call).await?;
+        match self.manages(principal(call)?, &found) {
             true => Ok(found),
             false => Err(permission_denied(
                 "only the conversation's agent and its supervisors can do this",
             )),
         }
+    }
+
+    /// Returns true if the caller may read what was written in a readable conversation. An agent
+    /// who wraps up a conversation that has left them may not, and only the engine knows who does.
+    pub(crate) async fn may_read_text(
+        &self,
+        found: &ConversationSummary,
+        call: &ForwardCall,
+    ) -> Result<bool, Refusal> {
+        if self.manages(principal(call)?, found) {
+            return Ok(true);
+        }
+        let request = SupervisorServiceGetTranscriptRequest {
+            conversation_id: found.conversation_id.clone(),
+            page_size: 1,
+            ..Default::default()
+        };
+        match self.context.api.call_as_caller(&request, call).await {
+            Ok(_) => Ok(true),
+            Err(refused) if refused.reason() == ErrorReason::ConversationNotFound => Ok(false),
+            Err(refused) => Err(refused),
+        }
+    }
+
+    fn manages(&self, caller: &Principal, found: &ConversationSummary) -> bool {
+        let is_owner = !caller.agent.is_empty()
+            && caller.agent == found.agent
+            && found.state() != ConversationState::Offered;
+        let supervises = match caller.role() {
+            Role::Admin | Role::Integration => true,
+            Role::Supervisor => self.is_within_limits(caller, found),
+            Role::Agent | Role::Customer | Role::Unspecified => false,
+        };
+        is_owner || supervises
     }
 
     /// Returns true if the conversation is in one of the supervisor's queues, and it or its agent

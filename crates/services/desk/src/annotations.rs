@@ -72,11 +72,16 @@ async fn get(
     call: &ForwardCall,
 ) -> Result<v1::GetAnnotationsResponse, Refusal> {
     let (cell, id) = locate(&request.conversation_id)?;
-    desk.readable(&id, call).await?;
+    let conversation = desk.readable(&id, call).await?;
     let found = desk.context.store.get::<Annotations>(cell, &id);
     let consultations = inbox::consultations(desk, cell, &id);
-    let (found, consultations) = futures::future::try_join(found, consultations).await?;
-    let annotations = found.map(|found| found.value).unwrap_or_default();
+    let (found, mut consultations) = futures::future::try_join(found, consultations).await?;
+    let mut annotations = found.map(|found| found.value).unwrap_or_default();
+    let has_text = !annotations.summary.is_empty() || !consultations.is_empty();
+    if has_text && !desk.may_read_text(&conversation, call).await? {
+        annotations.summary.clear();
+        consultations.clear();
+    }
     Ok(v1::GetAnnotationsResponse {
         tags: annotations.tags,
         disposition: annotations.disposition,
@@ -98,7 +103,7 @@ async fn tag(
     }
     let store = &desk.context.store;
     let rule = || async {
-        let conversation = desk.readable(&id, call).await?;
+        let conversation = desk.managed(&id, call).await?;
         let found = store.get::<Annotations>(cell, &id).await?;
         let mut annotations = renewed(desk, &conversation, found.as_ref());
         let mut tags = [annotations.tags.as_slice(), add.as_slice()].concat();

@@ -23,6 +23,8 @@ const ID: &str = "c1-7";
 /// The agent who has the conversation.
 const OWNER: &str = "li-wei";
 const COLLEAGUE: &str = "wang-fang";
+/// An agent who transferred the conversation and is still in wrap-up.
+const FORMER: &str = "former";
 const STAFF: FixedStaff = FixedStaff(&[
     (OWNER, Role::Agent),
     (COLLEAGUE, Role::Agent),
@@ -30,16 +32,27 @@ const STAFF: FixedStaff = FixedStaff(&[
     ("sue", Role::Supervisor),
 ]);
 
-/// Shows the conversation to all but the agents who neither have it nor hold a grant.
-async fn get_conversation(
+/// Shows the transcript to all but the agents who neither have the conversation nor hold a grant.
+async fn get_transcript(
     store: &Store,
     call: &ForwardCall,
-) -> Result<engine::GetConversationResponse, Refusal> {
+) -> Result<engine::SupervisorServiceGetTranscriptResponse, Refusal> {
     let caller = service_kit::principal(call)?;
     let grant_id = requests::conversation_grant_id(ID, &caller.name);
     let grant = store.get::<Grant>(1, &grant_id).await?;
     if caller.role() == Role::Agent && caller.name != OWNER && grant.is_none() {
         return Err(refusal(ErrorReason::ConversationNotFound, "not found"));
+    }
+    Ok(engine::SupervisorServiceGetTranscriptResponse::default())
+}
+
+/// Shows the conversation to those who may read its transcript, and to its former agent.
+async fn get_conversation(
+    store: &Store,
+    call: &ForwardCall,
+) -> Result<engine::GetConversationResponse, Refusal> {
+    if service_kit::principal(call)?.name != FORMER {
+        get_transcript(store, call).await?;
     }
     let conversation = engine::ConversationSummary {
         conversation_id: ID.to_owned(),
@@ -76,6 +89,9 @@ async fn list_agents(store: &Store) -> Result<engine::ListAgentsResponse, Refusa
 fn declare_engine(handlers: &mut Handlers<Store>) {
     handlers.add::<engine::GetConversationRequest>(|store, _, call| {
         Box::pin(get_conversation(store, call))
+    });
+    handlers.add::<engine::SupervisorServiceGetTranscriptRequest>(|store, _, call| {
+        Box::pin(get_transcript(store, call))
     });
     handlers.add::<engine::ListAgentsRequest>(|store, _, _| Box::pin(list_agents(store)));
     handlers.add::<engine::ListQueuesRequest>(|_, _, _| Box::pin(async { Err(quorum_lost()) }));
@@ -343,7 +359,7 @@ async fn annotations_are_normalized_and_announced_without_free_text() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn consulted_colleague_can_read_but_not_pass_on_or_set_the_disposition() {
+async fn consulted_colleague_can_read_but_not_pass_on_or_annotate() {
     let desk = Fixture::start();
     let (hidden, denied) = (
         ErrorReason::ConversationNotFound,
@@ -359,6 +375,7 @@ async fn consulted_colleague_can_read_but_not_pass_on_or_set_the_disposition() {
     assert_eq!(desk.refused(COLLEAGUE, consult("b", "sue")).await, denied);
     assert_eq!(desk.refused(COLLEAGUE, mention(&["sue"])).await, denied);
     assert_eq!(desk.refused(COLLEAGUE, disposition("spam")).await, denied);
+    assert_eq!(desk.refused(COLLEAGUE, tag("t", &["x"], &[])).await, denied);
     assert_eq!(desk.refused(COLLEAGUE, end("sue")).await, denied);
     let limited = Principal {
         queues: strings(&["city-zh"]),
@@ -449,4 +466,24 @@ async fn directory_is_filtered_cached_and_answers_without_quorums() {
     assert!(!degraded.colleagues[0].online);
     assert_eq!(degraded.missing_cells, ["c1", "c2"]);
     assert_eq!(degraded.queues.len(), all.queues.len());
+}
+
+#[tokio::test(start_paused = true)]
+async fn former_agent_cannot_tag_or_read_the_next_agents_text() {
+    let desk = Fixture::start();
+    desk.ok("sue", tag("a", &["refund"], &[])).await;
+    desk.ok(OWNER, disposition("resolved")).await;
+    desk.ok(OWNER, consult("b", COLLEAGUE)).await;
+    let former = Principal {
+        name: FORMER.to_owned(),
+        agent: FORMER.to_owned(),
+        ..STAFF.principal(OWNER)
+    };
+    let found = desk.call_as(former.clone(), annotations()).await.unwrap();
+    assert_eq!(found.tags, ["refund"]);
+    assert!(found.summary.is_empty() && found.consultations.is_empty());
+    let tagged = desk.call_as(former, tag("c", &[], &["refund"])).await;
+    assert_eq!(tagged.unwrap_err().reason(), ErrorReason::PermissionDenied);
+    let consulted = desk.ok(COLLEAGUE, annotations()).await;
+    assert_eq!(consulted.summary, "private summary");
 }

@@ -19,7 +19,7 @@ async fn entries(client: &Client, action: &str) -> Vec<AuditEntry> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn supervisor_action_and_staff_read_are_recorded_without_free_text() {
+async fn supervisor_action_with_its_reason_and_staff_read_are_recorded() {
     let env = memory::env(361);
     let dev = formed(&env, false).await;
     let client = client_of(&env, &dev.api_addresses());
@@ -32,7 +32,7 @@ async fn supervisor_action_and_staff_read_are_recorded_without_free_text() {
     let id = client.customer().open(open).await.unwrap().conversation_id;
     let pause = PauseQueueRequest {
         queue: "travel-en".to_owned(),
-        reason: "confidential".to_owned(),
+        reason: "fire drill".to_owned(),
         ..PauseQueueRequest::default()
     };
     client.call(pause).await.unwrap();
@@ -42,7 +42,8 @@ async fn supervisor_action_and_staff_read_are_recorded_without_free_text() {
         |entry: &AuditEntry| format!("{} {} {}", entry.principal, entry.target, entry.outcome);
     let listed: Vec<_> = paused.iter().map(facts).collect();
     assert_eq!(listed, ["user:system:recovery travel-en OK"]);
-    assert!(!format!("{paused:?}").contains("confidential"));
+    let reason = paused[0].details.iter().find(|it| it.name == "reason");
+    assert_eq!(reason.unwrap().value, "fire drill");
 
     let get = GetConversationRequest {
         conversation_id: id.clone(),

@@ -76,6 +76,13 @@ const DETAIL_FIELDS: &[&str] = &[
 ];
 /// The message fields whose own fields are considered too.
 const NESTED_FIELDS: &[&str] = &["assign", "reply", "status", "target", "user"];
+/// The services whose `reason` field justifies an action. Elsewhere it can be a customer's text.
+const REASON_SERVICES: &[&str] = &[
+    "/antiphon.api.v1.ClusterService/",
+    "/antiphon.api.v1.SupervisorService/",
+];
+/// Maximum recorded length of a reason, in bytes.
+const REASON_BYTES_MAX: usize = 160;
 /// Maximum number of recorded items of a list.
 const LIST_ITEMS_MAX: usize = 32;
 
@@ -164,6 +171,7 @@ impl CallAudit {
         }
         let mut details = Vec::new();
         collect(&request, true, &mut details);
+        details.extend(given_reason(&call.method, &request).map(|it| ("reason".to_owned(), it)));
         let position = |field: &&str| details.iter().position(|(name, _)| name == field);
         let target = TARGET_FIELDS.iter().find_map(position);
         // Reads of transcripts grow with the traffic, so each cell stores its own.
@@ -192,6 +200,16 @@ impl CallAudit {
 fn is_accountable(principal: &Principal) -> bool {
     let is_service = principal.name == "system" && principal.credential_id.is_empty();
     !is_service && !matches!(principal.role(), Role::Customer | Role::Unspecified)
+}
+
+/// Returns the start of the reason that a supervisor or an operator gave for the call to `path`.
+fn given_reason(path: &str, request: &DynamicMessage) -> Option<String> {
+    let is_recorded = REASON_SERVICES.iter().any(|it| path.starts_with(*it));
+    let value = request
+        .get_field_by_name("reason")
+        .filter(|_| is_recorded)?;
+    let reason = value.as_str().filter(|reason| !reason.is_empty())?;
+    Some(reason[..reason.floor_char_boundary(REASON_BYTES_MAX)].to_owned())
 }
 
 /// Appends the fields of `message` that are set and may be recorded.
@@ -312,7 +330,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn action_carries_the_authenticated_name_and_an_entry_without_free_text() {
+    async fn action_carries_the_authenticated_name_and_an_entry_with_the_start_of_its_reason() {
         let (edge, fake) = edge();
         fake.answers.lock().unwrap().push_back(Ok(Bytes::new()));
         let assign = AssignConversationRequest {
@@ -321,7 +339,7 @@ mod tests {
             supervisor: "forged".into(),
             agent: "ana".into(),
             wait: false,
-            reason: "free text".into(),
+            reason: "好".repeat(100),
         };
         call(&edge, assign).await.unwrap();
         let forwarded = fake.calls.lock().unwrap().remove(0);
@@ -332,11 +350,29 @@ mod tests {
             principal: "user:mia".into(),
             action: "SupervisorService.AssignConversation".into(),
             target: "c1-7".into(),
-            details: vec![("agent".into(), "ana".into())],
+            details: vec![
+                ("agent".into(), "ana".into()),
+                ("reason".into(), "好".repeat(53)),
+            ],
             ..AuditEvent::default()
         };
         assert_eq!(forwarded.attached_txn, format!("{expected:?}"));
         assert!(fake.audited.lock().unwrap().is_empty());
+    }
+
+    #[tokio::test]
+    async fn message_text_is_not_recorded() {
+        let (edge, fake) = edge();
+        fake.answers.lock().unwrap().push_back(Ok(Bytes::new()));
+        let barge = BargeRequest {
+            conversation_id: "c1-7".into(),
+            request_id: "r1".into(),
+            text: "confidential".into(),
+        };
+        call(&edge, barge).await.unwrap();
+        let forwarded = fake.calls.lock().unwrap().remove(0);
+        let entry = String::from_utf8_lossy(&forwarded.attached_txn);
+        assert!(entry.contains("Barge") && !entry.contains("confidential"));
     }
 
     #[tokio::test]

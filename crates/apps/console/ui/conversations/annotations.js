@@ -1,5 +1,6 @@
 // What staff have added to a conversation: its tags and its disposition.
 
+import { hasRole, me } from "../app/session.js";
 import { icon } from "../components/icon.js";
 import { ErrorBanner } from "../components/states.js";
 import { MessageText, plain } from "../components/text.js";
@@ -49,18 +50,24 @@ function Tags({ conversationId, tags, suggested, onChange }) {
     <${ErrorBanner} error=${action.error} />`;
 }
 
+/** @param {string[]} tags */
+function readOnlyTags(tags) {
+  return html`<ul class="chips">${tags.map((tag) => html`<li key=${tag} class="chip accent"><span class="clip">${plain(tag)}</span></li>`)}</ul>`;
+}
+
 /** @param {{conversation: api.ConversationSummary}} props */
 export function Annotations({ conversation }) {
-  const { conversationId } = conversation;
+  const { conversationId, agent, state } = conversation;
+  const mayTag = hasRole("ROLE_SUPERVISOR") || (!!agent && agent === me().agent && state !== "CONVERSATION_STATE_OFFERED");
   const load = (/** @type {AbortSignal} */ signal) => connection.call("DeskService/GetAnnotations", { conversationId }, { signal });
   const query = useQuery(load, [conversationId], hasEnded(conversation) ? 0 : POLL_MS);
-  const { disposition = "", summary = "" } = query.data ?? {};
+  const { disposition = "", summary = "", tags = [] } = query.data ?? {};
   const label = choiceLabel(settings.value?.dispositions.find(({ code }) => code === disposition) ?? { code: disposition, label: "" });
   return html`${disposition && html`<${Section} title=${t("disposition")} aside=${html`<span class="chip"><span class="clip">${plain(label)}</span></span>`}>
       ${summary && html`<p class="soft"><${MessageText} text=${summary} /></p>`}
     <//>`}
-    <${Section} key="tags" title=${t("tags")}>
-      ${sectionBody(query, ({ tags }) => html`<${Tags} conversationId=${conversationId} tags=${tags}
-        suggested=${settings.value?.suggestedTags ?? []} onChange=${query.reload} />`)}
-    <//>`;
+    ${(mayTag || tags.length > 0) && html`<${Section} key="tags" title=${t("tags")}>
+      ${sectionBody(query, () => mayTag ? html`<${Tags} conversationId=${conversationId} tags=${tags}
+        suggested=${settings.value?.suggestedTags ?? []} onChange=${query.reload} />` : readOnlyTags(tags))}
+    <//>`}`;
 }

@@ -20,7 +20,7 @@ import { saved, setSaved } from "./saved.js";
 import { indicate } from "./session.js";
 import { useShortcuts } from "./shortcuts.js";
 import { TransferDialog } from "./transfer.js";
-import { customerName, excerpt, isFromCustomer, stageOf } from "./work.js";
+import { customerName, excerpt, hasEnded, isFromCustomer, stageOf } from "./work.js";
 import { Removed, WrapUp } from "./wrap-up.js";
 
 /** @typedef {import("./work.js").Work} Work */
@@ -98,10 +98,12 @@ export function Thread({ work }) {
   const [consultations, setConsultations] = useState(0);
   // A narrow window has no room for the details next to the conversation, so a button shows them.
   const [showsDetails, setShowsDetails] = useState(false);
-  const details = useMemo(() => html`<${Details} conversation=${summary} />`, [summary]);
   useReadReceipts(work);
   const stage = stageOf(work);
   const isOpen = stage === "active" || stage === "onHold";
+  // After a transfer, the summary still names this agent, who may no longer change the tags.
+  const isOwn = isOpen || hasEnded(work);
+  const details = useMemo(() => html`<${Details} conversation=${isOwn ? summary : { ...summary, agent: "" }} />`, [summary, isOwn]);
   const hasOutcome = saved(id, "disposition") || saved(id, "summary");
   return html`<section class="thread" aria-label=${t("conversation")}>
       <div class="bar">

@@ -619,3 +619,16 @@ fn sample_has_expected_costs_short_abandons_and_default_capacity() {
         100
     );
 }
+
+#[test]
+fn dotted_keys_in_nested_inline_tables_are_refused() {
+    let level = format!("{{ {} = ", ["a"; 70].join("."));
+    let deep = format!("\nb = {}1{}", level.repeat(70), " }".repeat(70));
+    for errors in [
+        parse(&deep).unwrap_err(),
+        parse_unchecked(&deep).unwrap_err(),
+    ] {
+        let found = (errors[0].line, errors[0].message.as_str());
+        assert_eq!(found, (2, "nested more than 32 levels deep"));
+    }
+}

@@ -85,6 +85,11 @@ mod tests {
     }
 
     #[test]
+    fn multilingual_queue_sends_no_automatic_text() {
+        assert!(config()["queue"]["concierge"].get("texts").is_none());
+    }
+
+    #[test]
     fn demo_people_and_sample_users_match_the_configuration() {
         let config = config();
         for member in &ROSTER {
