@@ -133,6 +133,20 @@ test("drafts and unsent replies survive a reload, and two tabs agree", async ({ 
   await expect(transcript(page)).toContainText(/Second.*Sent/);
   expect(await replies(customer)).toEqual(["First", "Second"]);
 
+  await test.step("an old unsent reply returns to the composer", async () => {
+    await page.route("**/*.AgentService/Reply", (route) => route.abort());
+    await page.clock.setFixedTime(Date.now() - 600_000);
+    await textbox(page, "Reply").press("Enter");
+    await expect(transcript(page)).toContainText(/A draft.*Sending/);
+    await page.goto("about:blank");
+    await page.unrouteAll({ behavior: "ignoreErrors" });
+    await page.clock.setSystemTime(Date.now());
+    await page.goto(url);
+    await expect(page.getByRole("alert")).toContainText("The desk was closed before this reply went out.");
+    await expect(textbox(page, "Reply")).toHaveValue("A draft");
+    expect(await replies(customer)).toEqual(["First", "Second"]);
+  });
+
   await test.step("an expired sign-in keeps the draft and the session", async () => {
     const { token } = await page.evaluate(() => JSON.parse(sessionStorage["antiphon.session"]));
     await apiClient(cluster.url, token)("AuthService/SignOut", { requestId: newId() });
@@ -141,16 +155,26 @@ test("drafts and unsent replies survive a reload, and two tabs agree", async ({ 
     await expect(page.getByRole("dialog")).toBeHidden();
     await expect(textbox(page, "Reply")).toHaveValue("A draft");
     await say(customer, "Still here");
-    await expect(transcript(page)).toContainText("Still here");
+    await expect(transcript(page)).toContainText(/Second.*Read.*Still here/);
   });
   expect(page.workers().map((worker) => worker.url())).toEqual([expect.stringContaining("heartbeat-worker.js")]);
 
   const tab = await context.newPage();
   await tab.goto(url);
   await expect(textbox(tab, "Reply")).toHaveValue("A draft");
+  const draft = await page.evaluate(() => Object.entries(localStorage).filter(([key]) => /\/reply(Id)?$/.test(key)));
   await textbox(tab, "Reply").press("Enter");
   await expect(transcript(page).getByText("A draft")).toHaveCount(1);
   await expect(textbox(page, "Reply")).toHaveValue("");
+
+  await test.step("a draft that both tabs send arrives once", async () => {
+    await tab.evaluate((entries) => entries.forEach(([key, value]) => localStorage.setItem(key, value)), draft);
+    await expect(textbox(page, "Reply")).toHaveValue("A draft");
+    await textbox(page, "Reply").press("Enter");
+    await reply(page, "Third");
+    await expect.poll(() => replies(customer)).toEqual(["First", "Second", "A draft", "Third"]);
+    await expect(page.getByRole("alert")).toBeHidden();
+  });
 
   await button(tab, "Status: Ready").click();
   await tab.getByRole("menuitem", { name: "After my current conversations" }).click();
@@ -310,6 +334,46 @@ test("missed offers and a late first reply are explained in the agent's language
   await textbox(page, "回复").fill("陈女士您好");
   await button(page, "发送").click();
   await expect(page.getByRole("alert")).toBeHidden();
+});
+
+test("unfinished work outlasts a timed wrap-up, a transfer and a reload", async ({ page, newPerson, cluster }) => {
+  const team = await createTeam(cluster, { queueOptions: 'wrap_up = "time-boxed"\ntimers = { wrap_up = "2s" }' });
+  const { conversationId } = await startChat(page, cluster, team);
+  await button(page, "Resolve").click();
+  await expect(page.getByText("The time for wrap-up has run out.")).toBeVisible();
+  await page.reload();
+  await expect(rows(page)).toHaveText([/Casey Customer.*Wrap-up/]);
+  await page.getByRole("radio", { name: "Resolved" }).check();
+  await button(page, "Finish wrap-up").click();
+  await expect(rows(page)).toHaveCount(0);
+  expect(await cluster.api("DeskService/GetAnnotations", { conversationId })).toMatchObject({ disposition: "resolved" });
+
+  const second = await team.openConversation();
+  await acceptOffer(page);
+  const ben = await newPerson();
+  await signIn(ben, cluster.urls.fra, team.colleague, "/desk");
+  await expect(button(ben, "Status: Not ready")).toBeVisible();
+  await button(page, "Note").click();
+  await textbox(page, "Note").fill("Half a thought");
+  const dialog = page.getByRole("dialog");
+  await button(page, "Transfer").click();
+  await button(dialog, "Site").click();
+  await dialog.getByRole("radio", { name: /Frankfurt.*0 available/ }).check();
+  await button(dialog, "Transfer").click();
+  await expect(dialog.getByRole("alert")).toContainText(/No agent in Frankfurt.* who serves this queue/);
+  await button(dialog, "Agent").click();
+  await dialog.getByRole("radio", { name: /Ben Okafor/ }).check();
+  await dialog.getByLabel("Wait for this agent").check();
+  await button(dialog, "Transfer").click();
+  await expect(page.getByText("The conversation was transferred.")).toBeVisible();
+  await page.reload();
+  await expect(page.getByLabel("Your unsent text")).toHaveValue("Half a thought");
+  await button(page, "Remove from my desk").click();
+  await page.reload();
+  await expect(page.getByText("You have no conversations.")).toBeVisible();
+
+  await goReady(ben);
+  await expect(ben.locator(`[data-conversation="${second.conversationId}"]`)).toContainText(/open for 0:(?!00)/);
 });
 
 test("stray typing runs no shortcuts, and a user without an agent gets an explanation", async ({ page, newPerson, cluster, team }) => {

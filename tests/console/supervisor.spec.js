@@ -28,6 +28,7 @@ async function chooseFromMenu(page, action) {
 
 async function confirm(page, action, reason) {
   const dialog = page.getByRole("dialog");
+  await expect(dialog.getByLabel("Reason, for the audit log")).toHaveAccessibleDescription(/agents also see the reason/);
   await dialog.getByLabel("Reason, for the audit log").fill(reason);
   await button(dialog, action).click();
   await expect(dialog).toBeHidden();
@@ -81,7 +82,7 @@ test("a supervisor monitors, whispers and barges in, and only the barge reaches 
   await expect(barge).toHaveValue("x".repeat(70_000));
   await barge.fill("Your refund is approved");
   await barge.press("Enter");
-  await expect(transcript(page)).toContainText(/Waive the fee.*Your refund is approved/s);
+  await expect(transcript(page)).toContainText(/Sue Tanaka.*Waive the fee.*Sue Tanaka, supervisor.*Your refund is approved/s);
   await expectAccessible(page, "supervisor-barge");
 
   await expect.poll(() => JSON.stringify(customerStream)).toContain("Your refund is approved");
@@ -163,7 +164,7 @@ test("a supervisor finds past conversations, reads earlier ones and tags them", 
   const first = await team.openConversation("Where is my parcel?");
   await cluster.api("DeskService/SetDisposition", { requestId: newId(), conversationId: first.conversationId, disposition: "resolved", summary: "Call back" });
   await cluster.api("SupervisorService/EndConversation", { requestId: newId(), conversationId: first.conversationId, reason: "Done" });
-  await first.api("ConversationService/Rate", { requestId: newId(), conversationId: first.conversationId, score: 4, comment: "Quick help" });
+  await first.api("ConversationService/Rate", { requestId: newId(), conversationId: first.conversationId, score: 4, comment: "Quick help. ".repeat(40) });
   const { conversationId } = await first.api("ConversationService/Open", { requestId: newId(), text: "It is still missing", displayName: "Casey Customer" });
   const { account, queue } = team;
   await Promise.all(Array.from({ length: 51 }, (_, at) => cluster.api("ConversationService/Open", { requestId: newId(), account, queue, customer: `customer-${at}` })));
@@ -212,6 +213,7 @@ test("a supervisor finds past conversations, reads earlier ones and tags them", 
   await expect(rows).toHaveText([/Casey Customer.*Closed/s]);
   await rows.click();
   await expect(details(page)).toContainText(/Quick help.*Resolved.*Call back/s);
+  await expect(button(details(page), "Show all")).toBeVisible();
   await button(page, "Filters").click();
   await page.getByLabel("Ended until").fill("2020-01-01");
   await expectAccessible(page, "supervisor-filters");
@@ -222,7 +224,8 @@ test("a supervisor finds past conversations, reads earlier ones and tags them", 
   await expect(rows).toHaveCount(1);
 });
 
-test("an agent consults and mentions a colleague, and a supervisor takes over", async ({ page, newPerson, cluster, team }) => {
+test("an agent consults and mentions a colleague, and a supervisor takes over", async ({ page, newPerson, cluster }) => {
+  const team = await createTeam(cluster, { queueOptions: 'wrap_up = "time-boxed"' });
   const [ada, ben] = [await newPerson(), page];
   await signIn(ada, cluster.url, team.agent, "/desk");
   await goReady(ada);
@@ -246,7 +249,7 @@ test("an agent consults and mentions a colleague, and a supervisor takes over", 
   await expect(ben.getByRole("button", { name: /Barge in|Take over|More actions/ })).toHaveCount(0);
   await ben.getByRole("textbox", { name: "Whisper" }).fill("Yes, without a fee");
   await button(ben, "Send whisper").click();
-  await expect(transcript(ada)).toContainText("Yes, without a fee");
+  await expect(transcript(ada)).toContainText(/Ben Okafor.*Yes, without a fee/s);
   await expectAccessible(ben, "supervisor-consulted");
   await button(ben, "End the consultation").click();
   await expect(transcript(ben)).toBeHidden();
@@ -266,6 +269,8 @@ test("an agent consults and mentions a colleague, and a supervisor takes over", 
   await confirm(sue, "Take over", "The customer asked for a manager");
   await expect(sue).toHaveURL(new RegExp(`/desk/${conversationId}`));
   await expect(sue.getByRole("button", { name: "Status: Not ready" })).toBeVisible();
+  await expect(ada.getByText("Sue Tanaka made this change: The customer asked for a manager")).toBeVisible();
+  await expect(ada.getByText("returned to its queue")).toBeHidden();
   await reply(sue, "I have changed your flight");
   expect(await whereIs(cluster, conversationId)).toBe(`ACTIVE ${team.queue} ${team.supervisor}`);
   const customerView = async () => JSON.stringify(await customer("ConversationService/GetTranscript", { conversationId }));

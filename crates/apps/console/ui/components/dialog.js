@@ -47,7 +47,7 @@ export function formValues(event) {
   return /** @type {Record<string, string>} */ (Object.fromEntries(data));
 }
 
-/** The required field `reason`, for an action that is audited. */
-export function ReasonField() {
-  return html`<${Field} label=${t("auditReason")} name="reason" required maxlength="250" pattern=".*\\S.*" />`;
+/** The required field `reason`, for an action that is audited. @param {{hint?: string}} props */
+export function ReasonField({ hint }) {
+  return html`<${Field} label=${t("auditReason")} hint=${hint} name="reason" required maxlength="250" pattern=".*\\S.*" />`;
 }

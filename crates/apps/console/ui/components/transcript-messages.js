@@ -29,6 +29,7 @@ export const t = translator({
   showEarlier: { en: "Show earlier messages", de: "Frühere Nachrichten anzeigen", "zh-Hans": "显示更早的消息", "zh-Hant": "顯示較早的訊息" },
   showLess: { en: "Show less", de: "Weniger anzeigen", "zh-Hans": "收起", "zh-Hant": "收合" },
   supervisor: { en: "{name}, supervisor", de: "{name}, Teamleitung", "zh-Hans": "{name}（主管）", "zh-Hant": "{name}（主管）" },
+  supervisorRole: { en: "supervisor", de: "Teamleitung", "zh-Hans": "主管", "zh-Hant": "主管" },
   system: { en: "System", de: "System", "zh-Hans": "系统", "zh-Hant": "系統" },
   transcript: { en: "Transcript", de: "Verlauf", "zh-Hans": "会话记录", "zh-Hant": "對話紀錄" },
   typing: { en: "{name} is typing…", de: "{name} schreibt …", "zh-Hans": "{name} 正在输入…", "zh-Hant": "{name} 正在輸入…" },

@@ -4,6 +4,7 @@ import { connection } from "../lib/connection.js";
 import { dateTime, time } from "../lib/format.js";
 import { html, useLayoutEffect, useMemo, useRef, useState } from "../lib/preact.js";
 import { icon } from "./icon.js";
+import { staffName } from "./staff-names.js";
 import { Avatar, MessageText, plain } from "./text.js";
 import { t } from "./transcript-messages.js";
 
@@ -50,7 +51,13 @@ function interleave(items, notes) {
 
 /** @param {api.Author | undefined} author */
 function nameOf(author) {
+  if (author?.kind === "KIND_SUPERVISOR" && author.name) return staffName(author.name);
   return author?.displayName || (author?.kind === "KIND_CUSTOMER" ? t("customer") : author?.name) || t("system");
+}
+
+/** Adds the role to a supervisor's name, unless the name already has it. @param {string} name */
+function supervisorCaption(name) {
+  return name.toLowerCase().includes(t("supervisorRole").toLowerCase()) ? plain(name) : t("supervisor", { name });
 }
 
 /** @param {Int64} wallMs */
@@ -64,11 +71,14 @@ function markMentions(text) {
   return text.split(MENTION).map((part, at) => (at % 2 ? html`<b class="toned accent">${part}</b>` : part));
 }
 
-/** @param {{text: string, lang: string, isNote?: boolean}} props */
-function Body({ text, lang, isNote }) {
+/**
+ * A text that is folded if it exceeds `characters` or `lines`.
+ * @param {{text: string, lang?: string, isNote?: boolean, characters?: number, lines?: number}} props
+ */
+export function FoldedText({ text, lang, isNote, characters = FOLD_CHARACTERS, lines = FOLD_LINES }) {
   const [isOpen, setOpen] = useState(false);
   const body = html`<${MessageText} text=${text} lang=${lang} decorate=${isNote ? markMentions : undefined} />`;
-  if (text.length <= FOLD_CHARACTERS && text.split("\n").length <= FOLD_LINES) return body;
+  if (text.length <= characters && text.split("\n").length <= lines) return body;
   return html`<div class=${isOpen ? "" : "folded"}>${body}</div>
     <button type="button" class="unfold" aria-expanded=${isOpen} onClick=${() => setOpen(!isOpen)}>
       ${t(isOpen ? "showLess" : "showAll")}
@@ -78,12 +88,12 @@ function Body({ text, lang, isNote }) {
 /** @param {{name: string, text: string, lang: string, kind?: api.Author_Kind, wallMs?: Int64, delivery?: Delivery}} props */
 function MessageRow({ name, text, lang, kind, wallMs, delivery }) {
   const isAutomatic = kind === "KIND_SYSTEM" || kind === "KIND_BOT";
-  const caption = isAutomatic ? t("automatic") : kind === "KIND_SUPERVISOR" ? t("supervisor", { name }) : "";
+  const caption = isAutomatic ? t("automatic") : kind === "KIND_SUPERVISOR" ? supervisorCaption(name) : "";
   return html`<div class="msg ${kind === "KIND_CUSTOMER" ? "" : "out"} ${isAutomatic ? "automatic" : ""}">
     ${isAutomatic ? html`<span class="avatar s violet">${icon("zap", "xs")}</span>` : html`<${Avatar} name=${name} size="s" />`}
     <div class="bubble">
       ${caption ? html`<p class="caption clip">${caption}</p>` : html`<span class="sr">${plain(name)}: </span>`}
-      <${Body} text=${text} lang=${lang} />
+      <${FoldedText} text=${text} lang=${lang} />
       <span class="stamp">${wallMs && timestamp(wallMs)} ${delivery && [icon(DELIVERY_ICONS[delivery], "xs"), t(delivery)]}</span>
     </div>
   </div>`;
@@ -98,7 +108,7 @@ function NoteRow({ name, text, lang, kind, wallMs }) {
         ${icon("lock", "xs")}<b>${t(kind === "KIND_SUPERVISOR" ? "whisper" : "note")}</b>
         <span class="clip grow"> · ${plain(name)} · ${t("hidden")} </span>${wallMs ? timestamp(wallMs) : t("sending")}
       </p>
-      <${Body} text=${text} lang=${lang} isNote />
+      <${FoldedText} text=${text} lang=${lang} isNote />
     </div>
   </div>`;
 }
@@ -168,7 +178,9 @@ export function Transcript({ items, notes, lang, unsent = [], readSequence, typi
     Object.assign(view, { top: element.scrollTop, restoreFromEnd: 0 });
   }
   function onScroll() {
-    const { scrollTop, scrollHeight, clientHeight } = /** @type {HTMLElement} */ (log.current);
+    // A scroll event can arrive after the transcript is unmounted.
+    if (!log.current) return;
+    const { scrollTop, scrollHeight, clientHeight } = log.current;
     view.isFollowing = scrollHeight - scrollTop - clientHeight < FOLLOW_PX || (view.isFollowing && scrollTop >= view.top);
     view.top = scrollTop;
     setHeldStart(view.isFollowing ? undefined : start);
@@ -192,7 +204,10 @@ export function Transcript({ items, notes, lang, unsent = [], readSequence, typi
     return () => observer.disconnect();
   }, []);
 
-  const rows = [...entries.slice(start).map((entry) => row(entry, lang, readSequence)), ...unsent.map((it) => unsentRow(it, lang))];
+  // Read receipts are not stored, but a customer who writes has seen what came before.
+  const answered = Number(items.findLast(({ message }) => message?.author?.kind === "KIND_CUSTOMER")?.sequence ?? 0);
+  const read = readSequence === undefined ? undefined : Math.max(readSequence, answered);
+  const rows = [...entries.slice(start).map((entry) => row(entry, lang, read)), ...unsent.map((it) => unsentRow(it, lang))];
   return html`<div class="transcript">
     <div ref=${log} class="scroll" role="log" aria-label=${t("transcript")} tabindex="0" onScroll=${onScroll}>
       ${start > 0 && html`<button type="button" class="btn small earlier" onClick=${showEarlier}>${t("showEarlier")}</button>`}

@@ -5,6 +5,7 @@ import { Dialog, ReasonField } from "../components/dialog.js";
 import { icon } from "../components/icon.js";
 import { Menu } from "../components/menu.js";
 import { toast } from "../components/toast.js";
+import { explainedForSite } from "../desk/directory.js";
 import { takeOver } from "../desk/index.js";
 import { explained } from "../desk/session.js";
 import { connection, newId } from "../lib/connection.js";
@@ -78,14 +79,15 @@ function ActionDialog({ action: { name, kinds, run }, conversation, onDone, onCl
   /** @param {Record<string, string>} values */
   async function submit({ reason = "", wait }) {
     const to = { [destination.kind]: destination.target?.id, wait: !!wait };
-    await run({ conversationId, requestId: newId(), reason }, to).catch((error) => Promise.reject(explained(error)));
+    const site = destination.kind === "site" ? destination.target : undefined;
+    await run({ conversationId, requestId: newId(), reason }, to).catch((error) => Promise.reject(explainedForSite(explained(error), site)));
     toast(t(`${name}Done`));
     onDone();
   }
   return html`<${Dialog} title=${t(`${name}Title`)} description=${t(`${name}Text`, { customer: customerName(conversation), queue })}
     submitLabel=${t(name)} danger=${name === "close"} disabled=${kinds && !destination.target} onSubmit=${submit} onClose=${onClose}>
     ${kinds && html`<${DestinationFields} kinds=${kinds} queue=${queue} destination=${destination} onChange=${setDestination} />`}
-    <${ReasonField} />
+    <${ReasonField} hint=${t("reasonHint")} />
   <//>`;
 }
 

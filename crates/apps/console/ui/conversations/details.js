@@ -3,6 +3,7 @@
 import { icon } from "../components/icon.js";
 import { Tabs } from "../components/menu.js";
 import { Avatar, MessageText, plain } from "../components/text.js";
+import { FoldedText } from "../components/transcript.js";
 import { connection } from "../lib/connection.js";
 import { dateTime, time } from "../lib/format.js";
 import { useQuery, useTick } from "../lib/hooks.js";
@@ -91,7 +92,7 @@ function Customer({ conversation }) {
   return html`<${Identity} conversation=${conversation} />
     <${Visitor} conversation=${conversation} />
     ${score > 0 && html`<${Section} title=${t("rating")} aside=${html`<${Score} score=${score} />`}>
-      ${ratingComment && html`<p class="soft"><${MessageText} text=${ratingComment} lang=${language} /></p>`}
+      ${ratingComment && html`<div class="soft"><${FoldedText} text=${ratingComment} lang=${language} characters=${200} lines=${4} /></div>`}
     <//>`}
     <${Annotations} conversation=${conversation} />
     <${EarlierConversations} conversation=${conversation} />`;

@@ -113,6 +113,7 @@ const MESSAGES = {
   localTime: { en: "Local time", de: "Ortszeit", "zh-Hans": "当地时间", "zh-Hant": "當地時間" },
   timeIn: { en: "{time} in {place}", de: "{time} in {place}", "zh-Hans": "{time}（{place}）", "zh-Hant": "{time}（{place}）" },
   page: { en: "Page", de: "Seite", "zh-Hans": "页面", "zh-Hant": "頁面" },
+  reasonHint: { en: "The conversation's agents also see the reason. The customer does not.", de: "Auch die Agenten der Unterhaltung sehen den Grund, der Kunde nicht.", "zh-Hans": "此会话的客服也能看到原因，客户看不到。", "zh-Hant": "此對話的客服也能看到原因，客戶看不到。" },
   rating: { en: "Rating", de: "Bewertung", "zh-Hans": "满意度评价", "zh-Hant": "滿意度評分" },
   score: { en: "Rated {score} of 5", de: "Mit {score} von 5 bewertet", "zh-Hans": "评分 {score} 分，满分 5 分", "zh-Hant": "評分 {score} 分，滿分 5 分" },
   disposition: { en: "Disposition", de: "Abschlussgrund", "zh-Hans": "处理结果", "zh-Hant": "處理結果" },

@@ -6,6 +6,7 @@ import { ApiError } from "../lib/connect.js";
 import { connection, newId } from "../lib/connection.js";
 import { batch, effect, signal, untracked } from "../lib/preact.js";
 import { askForNotifications, openId } from "./alerts.js";
+import { settings } from "./catalog.js";
 import { withinBytes } from "./completion.js";
 import { inbox, refreshInbox } from "./inbox.js";
 import { t } from "./messages.js";
@@ -109,7 +110,12 @@ export async function resolve(work, wrapUp = false) {
 /** @param {Work} work @param {Transfer} target */
 export async function transfer(work, target) {
   await drained(work.id);
-  await act("AgentService/TransferConversation", { ...asOwner(work), ...target });
+  // The stream can report the removal before the call returns.
+  setSaved(work.id, "isTransferred", true);
+  await act("AgentService/TransferConversation", { ...asOwner(work), ...target }).catch((error) => {
+    setSaved(work.id, "isTransferred", false);
+    throw error;
+  });
   setSaved(work.id, "warmTransfer", null);
   void moveOn(work.id, ["wrapUp", "removed"]);
 }
@@ -147,10 +153,24 @@ export async function finishWrapUp(work) {
   if (await until(() => findWork(id)?.removal !== undefined || !findWork(id))) dismiss(id);
 }
 
-/** A removed conversation stays on the desk only while it is open or has text that was not sent. */
+/** Stores what brings a conversation back after a reload, for as long as it is needed. @param {Work} work @param {boolean} isNeeded */
+function keep({ id, summary, removal }, isNeeded) {
+  const kept = saved(id, "kept");
+  if (isNeeded && (!kept || kept.removal !== removal)) setSaved(id, "kept", { summary: { ...summary, attributes: [] }, removal });
+  else if (!isNeeded && kept) setSaved(id, "kept", null);
+}
+
+/** A removed conversation stays on the desk only while it is open, has text that was not sent, or needs an outcome. */
 export function startTidying() {
   effect(() => {
-    const isDone = (/** @type {Work} */ { id, removal }) => removal !== undefined && id !== openId() && !hasDraft(id) && !unsent(id).length;
-    for (const { id } of conversations.value.filter(isDone)) untracked(() => forget(id));
+    const inWrapUp = settings.value?.dispositions.length ? conversations.value.filter((work) => stageOf(work) === "wrapUp") : [];
+    untracked(() => inWrapUp.filter(hasEnded).forEach(({ id }) => setSaved(id, "needsOutcome", true)));
+  });
+  effect(() => {
+    for (const work of conversations.value) {
+      const isUnfinished = hasDraft(work.id) || unsent(work.id).length > 0;
+      if (work.removal !== undefined && work.id !== openId() && !isUnfinished) untracked(() => forget(work.id));
+      else untracked(() => keep(work, isUnfinished));
+    }
   });
 }

@@ -97,7 +97,7 @@ export function alertWarning(work) {
 
 /** @param {Work} work The conversation before its removal. @param {string} removal */
 export function alertRemoval(work, removal) {
-  if (openId() !== work.id && stageOf(work) !== "wrapUp") toast(t("about", { name: nameOf(work), text: removalText(removal) }), "accent");
+  if (openId() !== work.id && stageOf(work) !== "wrapUp") toast(t("about", { name: nameOf(work), text: removalText(work.id, removal) }), "accent");
 }
 
 /** @param {api.AgentSummary} before @param {api.AgentSummary} after */

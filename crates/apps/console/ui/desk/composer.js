@@ -7,7 +7,7 @@ import { focusRequest } from "./actions.js";
 import { VARIABLE, triggerAt } from "./completion.js";
 import { t } from "./messages.js";
 import { enqueue, refusals, setRefusal } from "./outbox.js";
-import { saved, setSaved } from "./saved.js";
+import { saved, setDraft } from "./saved.js";
 import { indicate } from "./session.js";
 import { useShortcuts } from "./shortcuts.js";
 import { Suggestions, useSuggestions } from "./suggestions.js";
@@ -60,7 +60,7 @@ export function Composer({ work }) {
   function onInput() {
     const { value, selectionStart } = /** @type {HTMLTextAreaElement} */ (field.current);
     const found = triggerAt(value, selectionStart);
-    setSaved(id, mode, value);
+    setDraft(id, mode, value);
     setTrigger(found?.sign === "@" && !isNote ? undefined : found);
     setHighlighted(0);
     reportTyping(!isNote && value !== "");
@@ -91,8 +91,8 @@ export function Composer({ work }) {
     const variable = !isNote && selectVariable();
     if (variable) return setRefusal(id, { mode, text: t("fillVariable", { variable }) });
     setRefusal(id);
-    enqueue(work, mode, draft);
-    setSaved(id, mode, "");
+    enqueue(work, mode, draft, saved(id, `${mode}Id`) || undefined);
+    setDraft(id, mode, "");
     setTrigger(undefined);
     reportTyping(false);
   }

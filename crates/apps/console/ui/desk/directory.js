@@ -34,19 +34,26 @@ const TARGETS = /** @satisfies {Record<string, (directory: desk.GetDirectoryResp
     state: open ? t("readyCount", { count: agentsReady }) : t("queueClosed"),
     isAvailable: open && agentsReady > 0,
   })),
-  site: ({ sites }, query) => sites.filter(({ site, name }) => matches(`${site} ${name}`, query)).map(({ site, name, agentsAvailable }) => ({
-    id: site,
-    name: name || site,
-    detail: "",
-    state: t("availableCount", { count: agentsAvailable }),
-    isAvailable: agentsAvailable > 0,
-  })),
+  site: ({ sites, colleagues }, query) => sites.filter(({ site, name }) => matches(`${site} ${name}`, query)).map(({ site, name }) => {
+    // The site's own count includes agents who cannot serve the queue.
+    const count = colleagues.filter((it) => it.available && it.site === site).length;
+    return { id: site, name: name || site, detail: "", state: t("availableCount", { count }), isAvailable: count > 0 };
+  }),
 });
+
+/**
+ * Rewords the refusal of a transfer to a site, which describes a single agent there.
+ * @param {import("../lib/connect.js").ApiError} error @param {Target | undefined} site Undefined for any other target.
+ */
+export function explainedForSite(error, site) {
+  if (site && error.reason.startsWith("AGENT_")) error.message = t("noneAtSite", { site: site.name });
+  return error;
+}
 
 /**
  * A search field and the matching targets as radio buttons. The list is not refreshed, so that its rows hold still.
  * @param {{kind: keyof typeof TARGETS, queue?: string, selected?: Target, onSelect: (target: Target | undefined) => void}} props
- *   `queue` limits the agents to those who can serve it.
+ *   `queue` limits the agents, and those that a site counts, to those who can serve it.
  */
 export function TargetPicker({ kind, queue = "", selected, onSelect }) {
   const [query, setQuery] = useState("");

@@ -16,7 +16,7 @@ import { languageBadge } from "./offer.js";
 import { saved } from "./saved.js";
 import { sessionError } from "./session.js";
 import { conversations, findWork, missingCells, unreadCount } from "./store.js";
-import { STAGES, byRisk, customerName, excerpt, stageOf, waitingSinceMs } from "./work.js";
+import { STAGES, byRisk, customerName, excerpt, shownStage, waitingSinceMs } from "./work.js";
 
 /** @typedef {import("./work.js").Work} Work */
 
@@ -51,7 +51,7 @@ function age(wallMs) {
 
 /** @param {Work} work */
 function stateBadge(work) {
-  const [stage, since] = [stageOf(work), waitingSinceMs(work)];
+  const [stage, since] = [shownStage(work), waitingSinceMs(work)];
   if (stage !== "active") return html`<span class="badge">${icon(STAGE_ICONS[stage])}${t(stage)}</span>`;
   if (since === undefined) return html`<span class="badge">${icon("check")}${t("replied")}</span>`;
   const waitedMs = connection.now() - since;
@@ -90,7 +90,7 @@ function workRow(work) {
 
 export function ConversationList() {
   useTick();
-  const rows = useSteady(byRisk(conversations.value).map((work) => ({ key: work.id, stage: stageOf(work) })));
+  const rows = useSteady(byRisk(conversations.value).map((work) => ({ key: work.id, stage: shownStage(work) })));
   const groups = STAGES.flatMap((stage) => {
     const members = rows.filter((row) => row.stage === stage).flatMap((row) => findWork(row.key) ?? []);
     const heading = html`<h2 key=${stage} class="group">

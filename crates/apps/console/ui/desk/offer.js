@@ -54,7 +54,7 @@ export function OfferCard({ offer, isFirst }) {
           <b class="clip">${plain(name)}</b>${languageBadge(conversation?.language)}
           <span class="end xs toned accent medium num">${t("newOffer")}</span>
         </p>
-        <p class="muted sm clip">${conversation?.queue} · ${t("waited", { time: stopwatch(conversation?.waitedMs) })}</p>
+        <p class="muted sm clip">${conversation?.queue} · ${t("openFor", { time: stopwatch(conversation?.ageMs) })}</p>
       </div>
     </div>
     ${site && html`<p class="row sm soft">

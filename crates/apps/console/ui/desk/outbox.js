@@ -13,9 +13,9 @@ import { load, save, storedKeys } from "../lib/storage.js";
 import { openId } from "./alerts.js";
 import { mentionedNames } from "./completion.js";
 import { t } from "./messages.js";
-import { saved, setSaved } from "./saved.js";
+import { saved, setDraft } from "./saved.js";
 import { act, session } from "./session.js";
-import { agent, findWork, until } from "./store.js";
+import { agent, findWork, missingCells, until } from "./store.js";
 import { excerpt, stageOf } from "./work.js";
 
 /** @typedef {import("./work.js").Work} Work */
@@ -30,7 +30,11 @@ import { excerpt, stageOf } from "./work.js";
  * @property {number} sentMs Increases with each entry.
  * @property {number} after How many items, or notes, the conversation had when the entry was written.
  * @property {boolean} [isConfirmed] The cluster has stored it, but the stream may not have shown it yet.
+ * @property {boolean} [isInherited] An earlier page left it behind.
  */
+
+/** An older reply that an earlier page left behind returns to the draft, because it may no longer apply. */
+const INHERITED_AGE_MAX_MS = 3 * 60_000;
 
 const entries = signal(/** @type {Entry[]} */ ([]));
 /** The conversations whose entries are being sent. @type {Set<string>} */
@@ -45,7 +49,7 @@ const unconfirmed = (/** @type {string} */ id) => entries.value.filter((entry) =
 function isInTranscript({ conversationId, mode, after, requestId, text }) {
   const work = findWork(conversationId);
   return mode === "reply"
-    ? work?.items.slice(after).some(({ message }) => message?.requestId === requestId)
+    ? work?.items.findLast(({ message }) => message?.requestId === requestId)
     : work?.notes.slice(after).some((note) => note.text === text && note.author?.name === me().agent);
 }
 
@@ -65,10 +69,10 @@ export function setRefusal(id, refusal) {
 }
 
 /** @param {Work} work @param {Mode} mode @param {string} text */
-export function enqueue({ id, summary, items, notes }, mode, text) {
+export function enqueue({ id, summary, items, notes }, mode, text, requestId = newId()) {
   const sentMs = Math.max(Date.now(), (entries.value.at(-1)?.sentMs ?? 0) + 1);
   const after = (mode === "reply" ? items : notes).length;
-  const entry = { requestId: newId(), conversationId: id, ownerEpoch: summary.ownerEpoch, mode, text, sentMs, after };
+  const entry = { requestId, conversationId: id, ownerEpoch: summary.ownerEpoch, mode, text, sentMs, after };
   save(prefix() + entry.requestId, entry);
   entries.value = [...entries.value, entry];
   void flush(id);
@@ -95,6 +99,11 @@ async function notifyMentioned({ requestId, conversationId, text }) {
 /** @param {Entry} entry */
 async function deliver(entry) {
   const { requestId, conversationId, ownerEpoch, text, sentMs } = entry;
+  if (entry.isInherited && entry.mode === "reply" && Date.now() - sentMs > INHERITED_AGE_MAX_MS) {
+    // The snapshot shows whether it arrived after all.
+    if ((await until(() => missingCells.value)) && isInTranscript(entry)) return;
+    throw new ApiError({ message: t("tooOld") });
+  }
   const request = { requestId, conversationId, ownerEpoch, text };
   if (entry.mode === "reply") return void (await act("AgentService/Reply", { ...request, sentMs }, { patienceMs: Infinity }));
   await act("AgentService/AddNote", request, { patienceMs: Infinity });
@@ -115,7 +124,7 @@ function giveBack({ conversationId: id, mode }, error) {
   batch(() => {
     entries.value = entries.value.filter((entry) => !returned.includes(entry));
     if (texts.length === 0) return;
-    setSaved(id, mode, [...texts, saved(id, mode)].filter(Boolean).join("\n"));
+    setDraft(id, mode, [...texts, saved(id, mode)].filter(Boolean).join("\n"));
     setRefusal(id, { mode, text });
     if (!work || openId() !== id) toast(`${text} “${excerpt(texts.join(" "), 200)}”`, "bad");
   });
@@ -138,7 +147,7 @@ async function flush(id) {
 /** Sends what an earlier page left behind, once there is a session. Another tab may send it too, which is harmless. */
 export function startOutbox() {
   const stored = storedKeys(prefix()).flatMap((key) => load(key, /** @type {Entry | never[]} */ ([])));
-  entries.value = stored.sort((a, b) => a.sentMs - b.sentMs);
+  entries.value = stored.sort((a, b) => a.sentMs - b.sentMs).map((entry) => ({ ...entry, isInherited: true }));
   effect(() => {
     if (session.value !== "0") queueMicrotask(() => entries.value.forEach((entry) => flush(entry.conversationId)));
   });

@@ -3,6 +3,7 @@
 // Each field has its own storage key, so that a tab that marks messages as read cannot overwrite another tab's draft.
 
 import { me } from "../app/session.js";
+import { newId } from "../lib/connection.js";
 import { signal } from "../lib/preact.js";
 import { load, save, storedKeys } from "../lib/storage.js";
 
@@ -14,6 +15,11 @@ import { load, save, storedKeys } from "../lib/storage.js";
 const DEFAULTS = {
   reply: "",
   note: "",
+  /** The drafts' request IDs, so that two tabs that send the same draft create one message. */
+  replyId: "",
+  noteId: "",
+  /** True from the start of an ended conversation's wrap-up until the agent saves or dismisses the form. */
+  needsOutcome: false,
   disposition: "",
   summary: "",
   /** The sequence number up to which the agent has read. */
@@ -21,6 +27,10 @@ const DEFAULTS = {
   /** The sequence number up to which the customer has read. */
   customerRead: 0,
   warmTransfer: /** @type {WarmTransfer | null} */ (null),
+  /** Whether the agent transferred the conversation, which the cluster can report as a requeue. */
+  isTransferred: false,
+  /** What the list needs to show a conversation with unfinished work after the cluster has stopped sending it. */
+  kept: /** @type {{summary: api.ConversationSummary, removal?: string} | null} */ (null),
 };
 /** How long a value outlives its last change, if its conversation left the desk while no tab was open. */
 const RETENTION_MS = 7 * 86_400_000;
@@ -55,8 +65,21 @@ export function setSaved(id, name, value) {
   slot(key).value = value;
 }
 
-/** Returns true if the agent has entered something that the cluster does not have. @param {string} id */
+/** Changes a draft, which gives it a new request ID. @param {string} id @param {"reply" | "note"} mode @param {string} text */
+export function setDraft(id, mode, text) {
+  if (text) setSaved(id, `${mode}Id`, newId());
+  setSaved(id, mode, text);
+}
+
+/** Returns the conversations that were kept for their unfinished work. */
+export function keptConversations() {
+  const ids = storedKeys(prefix()).filter((key) => key.endsWith("/kept")).map((key) => key.slice(prefix().length, -"/kept".length));
+  return ids.flatMap((id) => saved(id, "kept") ?? []);
+}
+
+/** Returns true if the agent has entered something that the cluster does not have, or owes an outcome. @param {string} id */
 export function hasDraft(id) {
+  if (saved(id, "needsOutcome")) return true;
   return /** @type {const} */ (["reply", "note", "disposition", "summary"]).some((name) => saved(id, name).trim());
 }
 

@@ -5,7 +5,7 @@
 
 import { effect, signal } from "../lib/preact.js";
 import { alertMessage, alertOffer, alertRemoval, alertStatus, alertWarning } from "./alerts.js";
-import { saved, setSaved } from "./saved.js";
+import { keptConversations, saved, setSaved } from "./saved.js";
 import { isFromCustomer, stageOf, unanswered } from "./work.js";
 
 /** @typedef {import("./work.js").Work} Work */
@@ -74,6 +74,7 @@ function onConversation({ conversation: summary, items, notes }) {
   if (!summary) return;
   const id = summary.conversationId;
   confirmed.add(id);
+  if (summary.state === "CONVERSATION_STATE_ACTIVE") setSaved(id, "isTransferred", false);
   if (!findWork(id)) return void (conversations.value = [...conversations.value, { id, summary, items, notes }]);
   update(id, (known) => ({
     summary,
@@ -130,6 +131,10 @@ function onSnapshotComplete(cells) {
   const isUnknown = (/** @type {string} */ id) => cells.some((cell) => id.startsWith(`c${cell}-`));
   offers.value = offers.value.filter((offer) => confirmed.has(offer.offerId) || isUnknown(offer.conversation?.conversationId ?? ""));
   for (const { id } of conversations.value) if (!confirmed.has(id) && !isUnknown(id)) onRemoved(id, "");
+  for (const { summary, removal = "" } of keptConversations()) {
+    const id = summary.conversationId;
+    if (!findWork(id) && !isUnknown(id)) conversations.value = [...conversations.value, { id, summary, items: [], notes: [], removal }];
+  }
   missingCells.value = cells;
 }
 

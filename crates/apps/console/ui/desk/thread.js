@@ -20,7 +20,7 @@ import { saved, setSaved } from "./saved.js";
 import { indicate } from "./session.js";
 import { useShortcuts } from "./shortcuts.js";
 import { TransferDialog } from "./transfer.js";
-import { customerName, excerpt, hasEnded, isFromCustomer, stageOf } from "./work.js";
+import { customerName, excerpt, hasEnded, isFromCustomer, shownStage, stageOf } from "./work.js";
 import { Removed, WrapUp } from "./wrap-up.js";
 
 /** @typedef {import("./work.js").Work} Work */
@@ -42,7 +42,7 @@ function useReadReceipts({ id, items }) {
 /** @param {{work: Work}} props */
 function Title({ work }) {
   useTick();
-  const [{ summary }, stage] = [work, stageOf(work)];
+  const [{ summary }, stage] = [work, shownStage(work)];
   const isOpen = stage === "active" || stage === "onHold";
   const openFor = isOpen && t("openFor", { time: duration(connection.now() - Number(summary.openedWallMs)) });
   return html`<div class="grow">
@@ -99,7 +99,7 @@ export function Thread({ work }) {
   // A narrow window has no room for the details next to the conversation, so a button shows them.
   const [showsDetails, setShowsDetails] = useState(false);
   useReadReceipts(work);
-  const stage = stageOf(work);
+  const stage = shownStage(work);
   const isOpen = stage === "active" || stage === "onHold";
   // After a transfer, the summary still names this agent, who may no longer change the tags.
   const isOwn = isOpen || hasEnded(work);

@@ -7,7 +7,7 @@ import { ApiError } from "../lib/connect.js";
 import { connection } from "../lib/connection.js";
 import { html, useState } from "../lib/preact.js";
 import { consult, transfer } from "./actions.js";
-import { TargetPicker } from "./directory.js";
+import { TargetPicker, explainedForSite } from "./directory.js";
 import { t } from "./messages.js";
 import { setSaved } from "./saved.js";
 import { excerpt } from "./work.js";
@@ -48,7 +48,8 @@ export function TransferDialog({ work, onConsulted, onClose }) {
   async function submit({ note = "", wait }) {
     if (!target) return;
     if (isWarm) return startWarmTransfer(work, kind, target, note.trim()).then(onConsulted);
-    await transfer(work, { [FIELDS[kind]]: target.id, wait: !!wait, note: note.trim() });
+    await transfer(work, { [FIELDS[kind]]: target.id, wait: !!wait, note: note.trim() })
+      .catch((error) => Promise.reject(explainedForSite(error, kind === "site" ? target : undefined)));
     toast(t("transferredTo", { name: excerpt(target.name) }));
   }
   return html`<${Dialog} title=${t("transferTitle")} submitLabel=${t(isWarm ? "startConsultation" : "transfer")} disabled=${!target}
@@ -57,7 +58,7 @@ export function TransferDialog({ work, onConsulted, onClose }) {
       ${/** @type {Kind[]} */ (Object.keys(FIELDS)).map((it) => html`<button type="button" aria-pressed=${it === kind}
         onClick=${() => (setKind(it), setTarget(undefined))}>${t(it)}</button>`)}
     </div>
-    <${TargetPicker} key=${kind} kind=${kind} queue=${kind === "agent" ? work.summary.queue : ""} selected=${target} onSelect=${setTarget} />
+    <${TargetPicker} key=${kind} kind=${kind} queue=${kind === "queue" ? "" : work.summary.queue} selected=${target} onSelect=${setTarget} />
     <${Field} as="textarea" name="note" rows="2" dir="auto" label=${t("transferNote")} />
     <div>
       <${Checkbox} label=${t("warm")} checked=${isWarm} onChange=${() => setWarm(!isWarm)} />

@@ -1,6 +1,8 @@
 // A conversation on the agent's desk, and what can be derived from it.
 
+import { staffName } from "../components/staff-names.js";
 import { t } from "./messages.js";
+import { saved } from "./saved.js";
 
 /**
  * @typedef {object} Work
@@ -22,6 +24,11 @@ export const STAGES = /** @type {const} */ (["active", "wrapUp", "onHold", "remo
 export function stageOf({ summary: { state }, removal }) {
   if (removal !== undefined) return "removed";
   return state === "CONVERSATION_STATE_ACTIVE" ? "active" : state === "CONVERSATION_STATE_ON_HOLD" ? "onHold" : "wrapUp";
+}
+
+/** The stage that the agent sees, in which wrap-up lasts until its form is saved or dismissed. @param {Work} work @returns {Stage} */
+export function shownStage(work) {
+  return saved(work.id, "needsOutcome") ? "wrapUp" : stageOf(work);
 }
 
 /** @param {{customerDisplayName: string} | undefined} conversation */
@@ -57,15 +64,28 @@ export function byRisk(list) {
 }
 
 /** Returns false during the wrap-up after a transfer, when the outcome is for the next agent to record. @param {Work} work */
-export function hasEnded({ items, summary }) {
+export function hasEnded({ id, items, summary }) {
+  if (saved(id, "needsOutcome")) return true;
   return Number(summary.endedWallMs) > 0 || items.some(({ change }) => change?.kind === "KIND_CLOSED");
 }
 
-/** Translates the explanation in `ConversationRemoved`. @param {string} removal */
-export function removalText(removal) {
+/** @param {string} outcome @param {boolean} isBySupervisor */
+function outcomeText(outcome, isBySupervisor) {
+  const queue = /^transferred to queue (.*)/.exec(outcome)?.[1];
+  if (queue) return t("transferredTo", { name: queue });
+  if (outcome === "closed") return t("removedClosed");
+  if (outcome === "assigned to another agent") return t("removedAssigned");
+  // A conversation that waits for the supervisor who takes it over is also reported as requeued.
+  return t(outcome === "requeued" && !isBySupervisor ? "removedRequeued" : "removedOther");
+}
+
+/** Translates the explanation in `ConversationRemoved`. @param {string} id @param {string} removal */
+export function removalText(id, removal) {
+  if (saved(id, "isTransferred")) return t("transferred");
   const [, outcome = "", supervisor, reason] = /^(.*?)(?:: by supervisor ([^,]*)(?:, (.*))?)?$/s.exec(removal) ?? [];
-  const text = t(outcome === "closed" ? "removedClosed" : outcome === "requeued" ? "removedRequeued" : "removedOther");
-  return supervisor ? `${text} ${t(reason ? "changedByWithReason" : "changedBy", { name: supervisor, reason: reason ?? "" })}` : text;
+  const text = outcomeText(outcome, !!supervisor);
+  if (!supervisor) return text;
+  return `${text} ${t(reason ? "changedByWithReason" : "changedBy", { name: staffName(supervisor), reason: reason ?? "" })}`;
 }
 
 /** Shortens outside text for a place that cannot clip it, such as a toast or an accessible name. @param {string} text */

@@ -41,7 +41,7 @@ function OutcomeFields({ id }) {
       onInput=${(/** @type {{currentTarget: HTMLTextAreaElement}} */ event) => setSaved(id, "summary", event.currentTarget.value)} />`;
 }
 
-/** It stays after the time for wrap-up has run out, if the agent has started to fill it in. @param {{work: Work}} props */
+/** It stays after the time for wrap-up has run out, until the agent saves or dismisses it. @param {{work: Work}} props */
 export function WrapUp({ work }) {
   const [action, form] = [useAction(), useRef(/** @type {HTMLFormElement | null} */ (null))];
   const [isOver, isEnded] = [stageOf(work) === "removed", hasEnded(work)];
@@ -74,7 +74,7 @@ export function WrapUp({ work }) {
 export function Removed({ work }) {
   return html`<div class="closing">
     <div class="row">
-      ${icon("info")}<p class="grow wrap" role="alert">${removalText(work.removal ?? "")}</p>
+      ${icon("info")}<p class="grow wrap" role="alert">${removalText(work.id, work.removal ?? "")}</p>
       <button type="button" class="btn" onClick=${() => dismiss(work.id)}>${t("dismiss")}</button>
     </div>
     <${Leftovers} id=${work.id} />
