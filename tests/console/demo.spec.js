@@ -58,9 +58,24 @@ test("a newcomer chats, answers, takes Frankfurt down and keeps chatting", async
     await expectAccessible(page, "demo-outage");
   });
 
+  const isFailedOver = async () => (await demo.api("ClusterService/GetStatus")).stats.sites.find(({ site }) => site === "fra").failedOver;
+  await expect.poll(isFailedOver).toBe(true);
+  const [admin] = await Promise.all([context.waitForEvent("page"), guide.getByRole("link", { name: /^Admin/ }).click()]);
+  const drill = admin.getByRole("region", { name: "Failover drill" });
+  await test.step("the cluster screen at another site joins the drill", async () => {
+    await expect(admin.getByRole("rowheader", { name: /^Frankfurt cell \(c\d\)/ })).toBeVisible();
+    await expect(drill).toContainText("This drill was started elsewhere");
+    await expect(drill.getByRole("listitem").filter({ hasText: "Leaders moved" })).toContainText("≤");
+    await expect(drill.getByRole("listitem").filter({ hasText: "Site reconnected" })).toContainText("Waiting");
+    await expectAccessible(admin, "cluster-joined-drill");
+  });
+
   await guide.getByRole("button", { name: "Bring Frankfurt back" }).click();
   await expect(frankfurt).toContainText("Up");
   await expect(guide.getByRole("button", { name: "Take Frankfurt down" })).toBeVisible();
+  await expect(drill.getByRole("status")).toHaveText("Recovered");
+  await expect.poll(isFailedOver).toBe(false);
+  await expect(admin.getByRole("rowheader", { name: /^Frankfurt cell/ })).toContainText("Led from Frankfurt", { timeout: 60_000 });
 });
 
 test("without the demo, the page says so", async ({ page, cluster }) => {

@@ -254,8 +254,9 @@ test("an admin manages users, keys and webhooks, and finds it in the audit log",
   await input(page, "Target").fill(name);
   await button(page, "Filter").click();
   await page.reload();
-  const actions = ["EnableUser", "DisableUser", "ResetPassword", "SetUserRole", "AddUser"].map((method) => `UserService.${method}`);
-  await expect(page.getByRole("cell", { name: "UserService." })).toHaveText(actions);
+  const methods = ["EnableUser", "DisableUser", "ResetPassword", "SetUserRole", "AddUser"];
+  const actions = methods.map((method) => `UserService.${method}`);
+  await expect(page.getByRole("cell", { name: "UserService" })).toHaveText(methods.map((method) => `${method} UserService`));
   await expectAccessible(page, "settings-audit");
   const [download] = await Promise.all([page.waitForEvent("download"), button(page, "Export as JSON lines").click()]);
   expect((await readFile(await download.path(), "utf8")).trim().split("\n").map((line) => JSON.parse(line).action)).toEqual(actions);

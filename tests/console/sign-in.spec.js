@@ -2,7 +2,7 @@
 
 import { PASSWORD, expect, expectAccessible, test } from "./support/fixtures.js";
 
-test("an agent signs in, sees only their own screens, and signs out", async ({ page, cluster, team }) => {
+test("an agent signs in, sees only their own screens, and signs out", async ({ page, context, cluster, team }) => {
   await page.goto(`${cluster.url}/cluster`);
   await page.getByLabel("User name").fill(team.agent);
   await page.getByLabel("Password").fill("not the password");
@@ -15,12 +15,17 @@ test("an agent signs in, sees only their own screens, and signs out", async ({ p
   await expect(page.getByText("This screen needs the role Admin.")).toBeVisible();
   await expect(page.getByRole("navigation", { name: "Main" }).getByRole("link")).toHaveText(["Desk", "Team", "Settings"]);
 
+  const otherTab = await context.newPage();
+  await otherTab.goto(`${cluster.url}/team`);
+  await expect(otherTab.getByRole("navigation", { name: "Main" })).toBeVisible();
+
   const { token } = await page.evaluate(() => JSON.parse(sessionStorage["antiphon.session"]));
   await page.getByRole("button", { name: "Account of Ada Lovelace" }).click();
   await expect(page.getByRole("menuitem", { name: "Preferences" })).toBeFocused();
   await page.keyboard.press("ArrowDown");
   await page.keyboard.press("Enter");
-  await expect(page.getByRole("heading", { name: "Sign in to Antiphon" })).toBeVisible();
+  for (const tab of [page, otherTab]) await expect(tab.getByRole("heading", { name: "Sign in to Antiphon" })).toBeVisible();
+  await expect(otherTab).toHaveURL(`${cluster.url}/sign-in`);
   const identity = () => page.request.post(`${cluster.url}/antiphon.auth.v1.AuthService/GetIdentity`, { data: {}, headers: { authorization: `Bearer ${token}` } });
   await expect.poll(async () => (await identity()).status()).toBe(401);
 });

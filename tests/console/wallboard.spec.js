@@ -66,7 +66,9 @@ test("the figures equal the API's, and a supervisor acts on the alerts", async (
   await test.step("change an agent's status", async () => {
     await region(page, "Agents").getByRole("combobox", { name: "Team" }).selectOption(team.team);
     await expect(region(page, "Agents").getByRole("rowheader")).toHaveText([/Ada Lovelace/]);
-    await expect(adaRow.getByRole("link")).toHaveAttribute("href", `/conversations?agent=${team.agent}`);
+    for (const name of ["Ada Lovelace", /^\d+$/]) {
+      await expect(adaRow.getByRole("link", { name })).toHaveAttribute("href", `/conversations?agent=${team.agent}`);
+    }
     await chooseAction(page, "Ada Lovelace", "Change status");
     await page.getByLabel("New status").selectOption({ label: "Not ready: Training" });
     await expectAccessible(page, "wallboard-status");

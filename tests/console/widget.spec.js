@@ -43,7 +43,7 @@ test("a customer waits, chats in two tabs, ends the chat and rates it", async ({
 
   await test.step("the form asks only for what is missing", async () => {
     await expect(widget.getByText("Hello, Alex.")).toBeVisible();
-    await expect(widget.getByText("Our team is away right now")).toBeVisible();
+    await expect(widget.getByText("Leave us a message")).toBeVisible();
     await expect(widget.getByLabel("Your name")).toHaveCount(0);
     await expect(widget.getByLabel("Email address")).toBeFocused();
     await expectAccessible(page, "widget-home");
@@ -193,10 +193,17 @@ test("hostile text is harmless on a phone and in a web view", async ({ page, clu
   await expect(widget.locator("a, img")).toHaveCount(0);
   expect(await widget.locator(".thread").evaluate((thread) => thread.scrollWidth)).toBeLessThanOrEqual(375);
   await expectAccessible(page, "widget-phone-chat");
+  const logHeight = () => widget.getByRole("log").evaluate((log) => log.offsetHeight);
+  expect(await logHeight()).toBeLessThan(667);
+  await button(widget, "Alles anzeigen").click();
+  await expect.poll(logHeight).toBeGreaterThan(10_000);
+  await button(widget, "Weniger anzeigen").click();
 
   await send(widget, "y".repeat(70_000));
   await expect(widget.getByRole("alert")).toContainText("zu lang");
   await expect(widget.getByRole("textbox")).toHaveValue("y".repeat(70_000));
+  await widget.getByRole("textbox").clear();
+  await expect(widget.getByRole("alert")).toHaveCount(0);
   await button(widget, "Minimieren").click();
   await expect(button(widget, "Chat öffnen")).toBeFocused();
 
@@ -274,7 +281,7 @@ test("the home view follows the queue, and names the opening time in the custome
 
   const open = await createTeam(cluster);
   widget = await openWidget(page, cluster, open.account);
-  await expect(widget.getByText("Our team is away right now")).toBeVisible();
+  await expect(widget.getByText("Leave us a message")).toBeVisible();
   await logInAgent(cluster, open, page);
   await expect(widget.getByText("Our team is online")).toBeVisible();
 

@@ -43,7 +43,7 @@ async function planNode(directory, site) {
  * conversations, and this waits only until the nodes respond. `routing` is the path of the first routing configuration.
  *
  * `urls` has the address of each site, and `url` that of the first. `api` calls a running node as an admin.
- * `kill(site)` sends SIGKILL to the site's process.
+ * `kill(site)` sends SIGKILL to the site's process, and `freeze(site)` sends SIGSTOP.
  */
 export async function startProcesses({ sites = ["fra", "sha", "iad"], routing } = {}) {
   const directory = await mkdtemp(join(tmpdir(), "antiphon-console-"));
@@ -79,6 +79,7 @@ export async function startProcesses({ sites = ["fra", "sha", "iad"], routing } 
       setupToken: stderr.match(/--setup-token (\S+)/)[1],
       api,
       kill: (site) => kill(nodes.find((node) => node.site === site).child),
+      freeze: (site) => nodes.find((node) => node.site === site).child.kill("SIGSTOP"),
       stop,
     };
   } catch (cause) {

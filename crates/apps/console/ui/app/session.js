@@ -19,6 +19,8 @@ export const expired = signal(false);
 /** Work to do before the token is revoked, such as ending the agent's session. @type {Set<() => Promise<unknown>>} */
 export const beforeSignOut = new Set();
 
+/** Carries the token of a session that ends to the browser's other tabs. */
+const signOuts = new BroadcastChannel("antiphon.sign-out");
 /** @type {PromiseWithResolvers<boolean> | undefined} */
 let renewal;
 
@@ -60,12 +62,19 @@ export async function signOut() {
   connection.renewToken = async () => false;
   renewal?.resolve(false);
   await Promise.allSettled([...beforeSignOut].map((finish) => finish()));
+  signOuts.postMessage(connection.token);
   await connection.call("AuthService/SignOut", { requestId: newId() }, { patienceMs: 3_000 }).catch(() => {});
+  if (load("session", NONE).principal?.name === principal.peek()?.name) save("session", undefined);
+  leave();
+}
+
+function leave() {
   // Without a session of its own, this tab would continue with another tab's.
   save("session", NONE, "sessionStorage");
-  if (load("session", NONE).principal?.name === principal.peek()?.name) save("session", undefined);
   location.assign("/sign-in");
 }
+
+signOuts.onmessage = ({ data }) => data === connection.token && leave();
 
 connection.renewToken = () => {
   expired.value = true;

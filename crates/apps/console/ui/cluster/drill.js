@@ -25,11 +25,11 @@ function seconds(time) {
 }
 
 /** @param {{drill: Drill}} props */
-function Results({ drill: { groups, steps, report, plannedMs, observedMs, outcome } }) {
+function Results({ drill: { groups, steps, report, plannedMs, observedMs, outcome, isJoined } }) {
   const { reconnected, caughtUp } = steps;
   const results = [
     [t("servedAfter"), groups.length > 0 ? seconds(steps.serving) : t("noPause")],
-    [t("groupsMoved"), groups.length === 0 || steps.leadersMoved ? number(groups.length) : UNKNOWN],
+    [t("groupsMoved"), !isJoined && (groups.length === 0 || steps.leadersMoved) ? number(groups.length) : UNKNOWN],
     outcome || reconnected
       ? [t("cutOffFor"), seconds(report ? { ms: Number(report.durationMs) } : reconnected)]
       : [t("timeLeft"), stopwatch(plannedMs - observedMs)],
@@ -51,7 +51,7 @@ function Chart({ drill: { site, groups, steps, plannedMs, observedMs, outcome } 
   }
   return html`<div class="lanes" aria-hidden="true">
     ${lane(siteName(site), [["bad", steps.reconnected?.ms], ["warn", steps.caughtUp?.ms], ["ok", endMs]])}
-    ${lane(t("service"), [["bad", groups.length > 0 ? steps.serving?.ms : 0], ["ok", endMs]])}
+    ${lane(t("service"), [[steps.serving?.isUpperBound ? "neutral" : "bad", groups.length > 0 ? steps.serving?.ms : 0], ["ok", endMs]])}
   </div>`;
 }
 
@@ -97,6 +97,9 @@ export function DrillCard({ status }) {
     ${drill
       ? html`<${Results} drill=${drill} /><${Chart} drill=${drill} /><${Steps} drill=${drill} />`
       : html`<${Empty} icon="flask-conical" title=${t("noDrill")} text=${t("noDrillText")} />`}
-    <footer class="soft">${icon("info", "s")}<p>${drill && t("observedTimes")} ${!running && (!drill || !isHealthy) && t("drillNeedsHealth")}</p></footer>
+    <footer class="soft">${icon("info", "s")}<p>
+      ${drill && t(drill.isJoined ? "joinedDrill" : "observedTimes")}${" "}
+      ${!running && (!drill || !isHealthy) && t("drillNeedsHealth")}
+    </p></footer>
   </section>`;
 }

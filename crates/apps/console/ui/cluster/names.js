@@ -2,8 +2,12 @@
 
 import { connection } from "../lib/connection.js";
 import { language, stripBidiControls } from "../lib/i18n.js";
+import { signal } from "../lib/preact.js";
 import { CONTROL } from "./health.js";
 import { t } from "./messages.js";
+
+/** The home site of each cell, as far as it is known. */
+export const cellHomes = signal(/** @type {Map<string, string>} */ (new Map()));
 
 /** @param {string} site */
 export function siteName(site) {
@@ -12,11 +16,15 @@ export function siteName(site) {
 
 /** Returns a group's name as a heading. @param {string} group */
 export function groupTitle(group) {
+  const home = cellHomes.value.get(group);
+  if (home) return t("homeCellTitle", { site: siteName(home), name: group });
   return group === CONTROL ? t("controlTitle") : t("cellTitle", { name: siteName(group) });
 }
 
 /** Returns a group's name for use in a sentence. @param {string} group */
 export function groupName(group) {
+  const home = cellHomes.value.get(group);
+  if (home) return t("homeCell", { site: siteName(home), name: group });
   return group === CONTROL ? t("control") : t("cell", { name: siteName(group) });
 }
 

@@ -5,16 +5,22 @@ import { connection, sleep } from "../lib/connection.js";
 import { batch, signal, useEffect } from "../lib/preact.js";
 import { storedSignal } from "../lib/storage.js";
 import { sitesOf } from "./health.js";
-import { advanceDrill, beginDrill } from "./timeline.js";
+import { cellHomes } from "./names.js";
+import { advanceDrill, beginDrill, joinDrill } from "./timeline.js";
 
 const INTERVAL_MS = 2_000;
 const DRILL_INTERVAL_MS = 250;
+const DRILL_MAX_MS = 480_000;
+/** The audit log is searched repeatedly during an outage, because its entries are written with a delay. */
+const SEARCH_INTERVAL_MS = 5_000;
 
 const latest = signal(/** @type {{data?: api.GetStatusResponse, error?: ApiError}} */ ({}));
-/** The last drill that was started in this browser. */
+/** The last drill that this browser followed. */
 export const lastDrill = storedSignal("cluster.drill", /** @type {import("./timeline.js").Drill | undefined} */ (undefined));
 
 let isScreenOpen = false;
+let isSupplementing = false;
+let searchedMs = 0;
 let round = new AbortController();
 
 /** Abandons the current request or pause, and asks for the status again. */
@@ -34,6 +40,49 @@ async function getStatus(signal) {
   return avoidSite ? connection.call("ClusterService/GetStatus", {}, { signal, avoidSite, patienceMs: 0 }).catch(() => status) : status;
 }
 
+/** Learns the home site of each new cell. @param {api.GetStatusResponse} status */
+async function learnHomes(status) {
+  if (status.groups.every(({ cell, group }) => cell === 0 || cellHomes.peek().has(group))) return;
+  const { cells } = await connection.call("ClusterService/GetLayout", {}, { avoidSite: downSite(status)?.id, patienceMs: 0 });
+  cellHomes.value = new Map(cells.map(({ cell, home }) => [cell, home]));
+}
+
+/** @param {api.GetStatusResponse} status */
+function downSite(status) {
+  return sitesOf(status).find(({ condition }) => condition === "down");
+}
+
+/**
+ * Follows a drill that was started elsewhere. The status does not tell a drill from an outage, but the audit log does.
+ * @param {api.GetStatusResponse} status @param {number} receivedMs
+ */
+async function findDrill(status, receivedMs) {
+  const site = downSite(status);
+  if (!site || runningDrill() || receivedMs - searchedMs < SEARCH_INTERVAL_MS) return;
+  const filter = { action: "ClusterService", target: site.id, outcome: "OK", fromMs: Number(status.wallMs) - DRILL_MAX_MS };
+  const { entries } = await connection.call("AuditService/ListAuditEntries", filter, { avoidSite: site.id, patienceMs: 0 });
+  searchedMs = receivedMs;
+  const cells = [...cellHomes.peek()].filter(([, home]) => home === site.id).map(([cell]) => cell);
+  const drill = joinDrill(status, entries.find(({ action }) => action.endsWith("Drill")), cells, receivedMs);
+  if (drill && !runningDrill()) lastDrill.value = advanceDrill(drill, status, receivedMs);
+}
+
+/** Adds what the status does not say, without delaying it. @param {api.GetStatusResponse} status */
+async function supplement(status) {
+  if (isSupplementing) return;
+  isSupplementing = true;
+  const receivedMs = Date.now();
+  try {
+    await learnHomes(status);
+    await findDrill(status, receivedMs);
+  } catch (error) {
+    // After a failed call, the next status leads to another attempt.
+    if (!(error instanceof ApiError)) reportError(error);
+  } finally {
+    isSupplementing = false;
+  }
+}
+
 /** @param {AbortSignal} signal */
 async function update(signal) {
   try {
@@ -44,6 +93,7 @@ async function update(signal) {
       latest.value = { data };
       if (drill) lastDrill.value = advanceDrill(drill, data, Date.now());
     });
+    void supplement(data);
   } catch (error) {
     if (!(error instanceof ApiError)) reportError(error);
     else if (!signal.aborted) latest.value = { data: latest.peek().data, error };

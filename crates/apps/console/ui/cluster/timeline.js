@@ -22,6 +22,7 @@ const RECOVERY_MS = 120_000;
  * @property {Int64[]} earlierDrills The start times of the drills that the site's nodes reported before this one.
  * @property {Partial<Record<Step, {ms: number, isUpperBound?: boolean}>>} steps
  * @property {api.DrillView} [report] The site's own record, which is available after it has reconnected.
+ * @property {boolean} [isJoined] True if the drill was started elsewhere. `groups` then has only the site's own cells.
  * @property {boolean} [isEnding] True if an early end was requested.
  * @property {"recovered" | "notRecovered" | "unobserved"} [outcome] Absent while the drill is being followed.
  */
@@ -39,6 +40,22 @@ export function beginDrill(before, site, plannedMs, nowMs) {
     earlierDrills: nodes.flatMap(({ drill }) => (drill ? [drill.startedWallMs] : [])),
     steps: { cutOff: { ms: 0 } },
   };
+}
+
+/**
+ * Begins to follow a drill that was started elsewhere, if an audit entry shows one that is still running.
+ * @param {api.GetStatusResponse} status
+ * @param {audit.AuditEntry | undefined} entry The latest start or end of a drill at a site.
+ * @param {string[]} cells The cells whose home is that site.
+ * @param {number} nowMs
+ * @returns {Drill | undefined}
+ */
+export function joinDrill(status, entry, cells, nowMs) {
+  if (!entry?.action.endsWith(".StartDrill")) return undefined;
+  const plannedMs = Number(entry.details.find(({ name }) => name === "duration_ms")?.value);
+  const elapsedMs = Number(status.wallMs) - Number(entry.wallMs);
+  if (!(elapsedMs < plannedMs)) return undefined;
+  return { ...beginDrill(status, entry.target, plannedMs, nowMs - elapsedMs), groups: cells, isJoined: true };
 }
 
 /** Returns the drill with the steps that a new status shows. @param {Drill} drill @param {api.GetStatusResponse} status @param {number} nowMs @returns {Drill} */

@@ -2,7 +2,7 @@
 
 import { icon } from "../components/icon.js";
 import { errorText } from "../components/states.js";
-import { connection } from "../lib/connection.js";
+import { connection, newId } from "../lib/connection.js";
 import { stopwatch } from "../lib/format.js";
 import { useAction, useQuery, useTick } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
@@ -30,6 +30,23 @@ async function end() {
   endsMs.value = 0;
 }
 
+/**
+ * Gets the status. If the site has recovered from a drill, this also fails back, which a cluster never does by itself.
+ * @param {AbortSignal} signal
+ */
+async function checkStatus(signal) {
+  const status = await connection.call("ClusterService/GetStatus", {}, { ...ELSEWHERE, signal });
+  const view = status.stats?.sites.find(({ site }) => site === SITE);
+  const hasRecovered = status.nodes.every(({ site, reachable, drill }) => site !== SITE || (reachable && drill));
+  // Resuming would also end an operator's drain.
+  if (hasRecovered && view?.failedOver && !view.drained) {
+    const request = { requestId: newId(), target: { site: SITE } };
+    // After a failure, the next status leads to another attempt.
+    await connection.call("ClusterService/Resume", request, { ...ELSEWHERE, signal, patienceMs: 0 }).catch(() => {});
+  }
+  return status;
+}
+
 /** @param {{site: string, isUp?: boolean}} props `isUp` is undefined while the state is unknown. */
 function Site({ site, isUp }) {
   const known = NAMES.find((name) => name === site);
@@ -42,7 +59,7 @@ function Site({ site, isUp }) {
 export function Drill() {
   useTick();
   const action = useAction();
-  const status = useQuery((signal) => connection.call("ClusterService/GetStatus", {}, { ...ELSEWHERE, signal }), [], 1_500);
+  const status = useQuery(checkStatus, [], 1_500);
   const nodes = status.error ? undefined : status.data?.nodes;
   const isUp = (/** @type {string} */ site) => nodes?.some((node) => node.site === site && node.reachable);
   const sites = [...new Set(connection.info.value?.endpoints.map(({ site }) => site))];

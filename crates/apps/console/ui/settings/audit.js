@@ -6,6 +6,7 @@ import { Field } from "../components/field.js";
 import { icon } from "../components/icon.js";
 import { t as common } from "../components/messages.js";
 import { ErrorBanner, PartialBanner, whenLoaded } from "../components/states.js";
+import { plain } from "../components/text.js";
 import { toast } from "../components/toast.js";
 import { connection } from "../lib/connection.js";
 import { dateTime } from "../lib/format.js";
@@ -61,6 +62,13 @@ function Filters({ onSubmit }) {
   </form>`;
 }
 
+/** Shows the method above its service, spelled as the filter and the export spell them. @param {{name: string}} props */
+function Action({ name }) {
+  const dot = name.lastIndexOf(".");
+  return html`<span class="action-name"><span class="medium">${name.slice(dot + 1)}</span>${" "}
+    <span class="xs muted">${name.slice(0, Math.max(0, dot))}</span></span>`;
+}
+
 /** @param {{filter: Filter}} props */
 function Entries({ filter }) {
   const { query, footer } = usePages(
@@ -73,8 +81,8 @@ function Entries({ filter }) {
     name: (entry) => entry.id,
     columns: [
       [t("time"), (entry) => html`<time>${dateTime(entry.wallMs, { second: "2-digit", timeZoneName: "short" })}</time>`],
-      [t("actor"), (entry) => entry.principal],
-      [t("action"), (entry) => entry.action],
+      [t("actor"), (entry) => html`<span class="clip actor" title=${entry.principal}>${plain(entry.principal || "–")}</span>`],
+      [t("action"), (entry) => html`<${Action} name=${entry.action} />`],
       [t("target"), (entry) => entry.target],
       [t("outcome"), (entry) => badge(entry.outcome, entry.outcome === "OK" ? "ok" : "bad")],
       [t("details"), (entry) => entry.details.map(({ name, value }) => `${name}: ${value}`).join(", ")],

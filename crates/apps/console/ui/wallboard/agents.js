@@ -77,7 +77,9 @@ function Row({ agent, reasons, onAction }) {
       <span class="dot ${STATE_TONES[state]}" />${t(state)}
       ${state === "notReady" && agent.status?.reason && html`<span class="muted clip name">${plain(reasonLabel(agent.status.reason, reasons))}</span>`}
     </span></td>
-    <td class="n">${number(agent.conversations)}</td>
+    <td class="n">
+      <a class="link conversation-count" href=${link} title=${t("viewConversations")}>${number(agent.conversations)}</a>
+    </td>
     <td><span class="meter blue load" role="img" aria-label=${load} title=${load} style=${{ "--value": `${share}%` }} /></td>
     <td class="action"><${Menu} class="btn small square ghost" label=${t("agentActions", { name })} items=${items}>${icon("ellipsis")}<//></td>
   </tr>`;

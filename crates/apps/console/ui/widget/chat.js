@@ -61,6 +61,7 @@ function Composer({ session: { draft, outbox, conversation }, onSent }) {
   /** @param {string} text */
   function edit(text) {
     draft.value = text;
+    if (outbox.refusal.peek()?.reason === "MESSAGE_TOO_LARGE") outbox.refusal.value = undefined;
     conversation.setTyping(text !== "");
   }
   /** @param {Event} event */
@@ -114,6 +115,8 @@ export function Chat({ session, onBack, onRestart }) {
     outbox.refusal.value = undefined;
   }
   const [summary, typist, refusal] = [conversation.summary.value, conversation.typist.value, outbox.refusal.value];
+  // After the end, there is no composer in which to shorten a message.
+  const isRefusalObsolete = conversation.hasEnded.value && refusal?.reason === "MESSAGE_TOO_LARGE";
   return html`<${Header} conversation=${conversation} onBack=${onBack} onEnd=${() => setConfirmingId(conversation.id.peek())} />
     <div aria-live="polite">
       ${connection.reconnecting.value && html`<p class="banner warn offline">${icon("wifi-off")}<span><b>${t("reconnecting")}</b> ${t("keepWriting")}</span></p>`}
@@ -129,7 +132,7 @@ export function Chat({ session, onBack, onRestart }) {
       </div>
     </div>
     <div class="stack dock">
-      ${refusal && html`<${Problem} text=${refusalText(refusal)} />`}
+      ${refusal && !isRefusalObsolete && html`<${Problem} text=${refusalText(refusal)} />`}
       ${isIdentityRefused.value && html`<${Problem} text=${t("identityRefused")} />`}
       ${outbox.hasFailed.value && outbox.entries.value.length > 0 && html`<${Problem} text=${t("failed")}>
         <button type="button" class="btn small" onClick=${() => outbox.flush()}>${t("retry")}</button>

@@ -19,7 +19,7 @@ function availability() {
   if (availability === "AVAILABILITY_CLOSED") return ["neutral", t("closed"), opensText(Number(opensWallMs)) || t("tryLater")];
   if (connection.reconnecting.value) return ["neutral", t("writeToUs"), t("reconnecting")];
   if (availability === "AVAILABILITY_ONLINE") return ["ok", t("online"), wait ?? t("repliesSoon")];
-  return availability === "AVAILABILITY_AWAY" ? ["warn", t("away"), wait ?? t("repliesLater")] : ["neutral", t("writeToUs"), t("repliesLater")];
+  return availability === "AVAILABILITY_AWAY" ? ["warn", t("away"), wait ?? t("awayDetail")] : ["neutral", t("writeToUs"), t("repliesLater")];
 }
 
 /** Asks only for what is not known yet. @param {{session: Session, onStart: () => void}} props */

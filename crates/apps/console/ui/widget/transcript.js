@@ -2,13 +2,16 @@
 
 import { MessageText } from "../components/text.js";
 import { dateTime, time } from "../lib/format.js";
-import { html } from "../lib/preact.js";
+import { html, useState } from "../lib/preact.js";
 import { isFromCustomer } from "./conversation.js";
 import { t } from "./messages.js";
 import { Face, authorName, companyText, icon } from "./parts.js";
 
 /** @typedef {keyof typeof RECEIPT_ICONS} Receipt */
 
+/** A longer text is folded, so that it does not push the rest of the conversation out of view. */
+const FOLD_CHARACTERS = 1_000;
+const FOLD_LINES = 20;
 const RECEIPT_ICONS = /** @type {const} */ ({ sending: "clock", notSent: "circle-alert", delivered: "check", read: "check-check" });
 /** @type {Partial<Record<api.ConversationChange_Kind, Parameters<typeof t>[0]>>} */
 const EVENTS = {
@@ -21,10 +24,21 @@ const EVENTS = {
   KIND_ABANDONED: "endedAt",
 };
 
+/** @param {{text: string, lang: string}} props */
+function Foldable({ text, lang }) {
+  const [isOpen, setOpen] = useState(false);
+  const body = html`<${MessageText} text=${text} lang=${lang} />`;
+  if (text.length <= FOLD_CHARACTERS && text.split("\n").length <= FOLD_LINES) return body;
+  return html`<span class=${isOpen ? "" : "folded"}>${body}</span>
+    <button type="button" class="unfold" aria-expanded=${isOpen} onClick=${() => setOpen(!isOpen)}>
+      ${t(isOpen ? "showLess" : "showAll")}
+    </button>`;
+}
+
 /** @param {{text: string, lang: string, receipt?: Receipt}} props */
 function Outgoing({ text, lang, receipt }) {
   return html`<div class="msg out">
-    <p class="bubble"><span class="sr">${t("you")} </span><${MessageText} text=${text} lang=${lang} /></p>
+    <p class="bubble"><span class="sr">${t("you")} </span><${Foldable} text=${text} lang=${lang} /></p>
     ${receipt && html`<p class="receipt row tight xs ${receipt}">${icon(RECEIPT_ICONS[receipt], "xs")}${t(receipt)}</p>`}
   </div>`;
 }
@@ -34,7 +48,7 @@ function Incoming({ text, lang, author, continues }) {
   return html`<div class="msg ${continues ? "continues" : ""}">
     <p class=${continues ? "sr" : "author xs muted clip"} dir="auto">${authorName(author)}</p>
     <${Face} author=${author} />
-    <p class="bubble"><${MessageText} text=${text} lang=${lang} /></p>
+    <p class="bubble"><${Foldable} text=${text} lang=${lang} /></p>
   </div>`;
 }
 
