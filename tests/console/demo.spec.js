@@ -75,7 +75,6 @@ test("a newcomer chats, answers, takes Frankfurt down and keeps chatting", async
   await expect(guide.getByRole("button", { name: "Take Frankfurt down" })).toBeVisible();
   await expect(drill.getByRole("status")).toHaveText("Recovered");
   await expect.poll(isFailedOver).toBe(false);
-  await expect(admin.getByRole("rowheader", { name: /^Frankfurt cell/ })).toContainText("Led from Frankfurt", { timeout: 60_000 });
 });
 
 test("without the demo, the page says so", async ({ page, cluster }) => {

@@ -31,7 +31,7 @@ async function end() {
 }
 
 /**
- * Gets the status. If the site has recovered from a drill, this also fails back, which a cluster never does by itself.
+ * Gets the status. If the site has recovered from a drill, this also fails back, which by default is left to an operator.
  * @param {AbortSignal} signal
  */
 async function checkStatus(signal) {
