@@ -74,10 +74,10 @@ async fn admit_customers(clients: &[Client], random: &Random) {
                 present[index] -= 1;
             }
             _ = seconds.tick() => {
-                for index in 0..FLOWS.len() {
-                    let percent = model::arrival_percent(index, started.elapsed(), present[index]);
+                for (index, count) in present.iter_mut().enumerate() {
+                    let percent = model::arrival_percent(index, started.elapsed(), *count);
                     if random.below(100) < percent {
-                        present[index] += 1;
+                        *count += 1;
                         visits.push(visit(clients, index, random));
                     }
                 }
