@@ -2,7 +2,7 @@ import { defineConfig } from "@playwright/test";
 
 export default defineConfig({
   testMatch: "*.spec.js",
-  // The tests of one worker share a cluster, and CI machines have two cores.
+  // Each test needs a cluster and a browser, and CI machines have two cores.
   workers: 1,
   forbidOnly: true,
   timeout: 120_000,

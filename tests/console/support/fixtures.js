@@ -84,15 +84,25 @@ function watchForProblems(context, problems) {
 }
 
 export const test = base.extend({
-  /** A three-site `antiphon dev` cluster without demo traffic, shared by the worker's tests. */
-  cluster: [
+  running: [
     async ({}, use) => {
-      const cluster = await startDevCluster();
-      await use(cluster);
-      await cluster.stop();
+      const running = {};
+      await use(running);
+      await running.cluster?.stop();
     },
-    { scope: "worker", timeout: 120_000 },
+    { scope: "worker" },
   ],
+  /**
+   * A three-site `antiphon dev` cluster without demo traffic. Only the tests of one file share it, because a cluster
+   * accepts at most 64 configuration changes in ten minutes.
+   */
+  cluster: async ({ running }, use, { file }) => {
+    if (running.file !== file) {
+      await running.cluster?.stop();
+      Object.assign(running, { cluster: await startDevCluster(), file });
+    }
+    await use(running.cluster);
+  },
   team: async ({ cluster }, use) => use(await createTeam(cluster)),
   /** A signal that fires when the test ends. */
   ended: async ({}, use) => {

@@ -7,6 +7,7 @@ import { me } from "../app/session.js";
 import { ApiError } from "../lib/connect.js";
 import { connection, newId } from "../lib/connection.js";
 import { duration } from "../lib/format.js";
+import { indicatorSender } from "../lib/indicators.js";
 import { batch, effect, signal, untracked } from "../lib/preact.js";
 import { load, save, storedSignal } from "../lib/storage.js";
 import { createTicker } from "./heartbeat.js";
@@ -56,10 +57,8 @@ export async function act(method, request, options) {
   return connection.call(method, { ...request, ...identity() }, options).catch((error) => Promise.reject(explained(error)));
 }
 
-/** Sends a typing indicator or a read receipt, which may be lost. @param {string} conversationId @param {boolean} typing */
-export function indicate(conversationId, typing, readSequence = 0) {
-  act("AgentService/SendIndicator", { conversationId, typing, readSequence }, { patienceMs: 0 }).catch(() => {});
-}
+/** Sends a typing indicator or a read receipt, which may be lost. */
+export const indicate = indicatorSender((indicator) => act("AgentService/SendIndicator", indicator, { patienceMs: 0 }));
 
 async function sendHeartbeat() {
   // Calls wait while the sign-in is expired, and must not pile up.

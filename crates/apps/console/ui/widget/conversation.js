@@ -3,6 +3,7 @@
 // Each tab has its own stream. The tabs share the conversation's ID and the read positions through storage.
 
 import { connection, newId, sleep } from "../lib/connection.js";
+import { indicatorSender } from "../lib/indicators.js";
 import { batch, computed, effect, signal, untracked } from "../lib/preact.js";
 import { storedSignal } from "../lib/storage.js";
 
@@ -35,6 +36,8 @@ export class Conversation {
   #signal;
   #typingSentMs = 0;
   #typistTimer = 0;
+  #sendIndicator = indicatorSender((indicator) =>
+    connection.call("ConversationService/SendIndicator", indicator, { signal: this.#signal, patienceMs: 0 }));
 
   /** @param {string} key The prefix of the storage keys. @param {AbortSignal} signal Ends the session. */
   constructor(key, signal) {
@@ -125,9 +128,7 @@ export class Conversation {
 
   /** Sends an indicator once. A late one is useless. @param {boolean} typing @param {number} readSequence */
   #indicate(typing, readSequence) {
-    if (!this.id.peek() || this.hasEnded.peek()) return;
-    const request = { conversationId: this.id.peek(), typing, readSequence };
-    connection.call("ConversationService/SendIndicator", request, { signal: this.#signal, patienceMs: 0 }).catch(() => {});
+    if (this.id.peek() && !this.hasEnded.peek()) void this.#sendIndicator(this.id.peek(), typing, readSequence);
   }
 
   async end() {
