@@ -164,7 +164,8 @@ async function failover({ cluster, newPage }) {
   await film.hold(1_200);
   await takeDown.evaluate((element) => element.removeAttribute("style"));
   await takeDown.click();
-  await film.during(demo.getByRole("list", { name: "Sites" }).getByText("Down").waitFor());
+  await desk.getByText(/Reconnecting through/).waitFor();
+  await film.hold(1_200);
   await asCustomer("Saturday morning, please.");
   await asAgent("Done. You leave on Saturday at 9:40.");
   await asCustomer("Perfect, thank you!");
