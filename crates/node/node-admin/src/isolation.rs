@@ -58,7 +58,7 @@ impl NetworkIsolation {
     }
 
     /// Wraps a listener so that its connections fail while the node is isolated, instead of blocking.
-    /// Their clients then notice the isolation at once, as if the process had crashed.
+    /// Their clients then notice the isolation immediately, as if the process had crashed.
     pub fn reset_while_isolated(&self, listener: Box<dyn Listener>) -> Box<dyn Listener> {
         Box::new(reset::ResettingListener {
             inner: listener,

@@ -150,7 +150,7 @@ async fn bad_input_is_refused() {
         ("user:a/b", "hi", ErrorReason::FieldInvalid),
         ("user:a\0", "hi", ErrorReason::FieldInvalid),
         ("user:li-wei", "hi", ErrorReason::FieldInvalid),
-        ("user:nobody", "hi", ErrorReason::NotFound),
+        ("user:unknown", "hi", ErrorReason::NotFound),
         ("team:asia", " ", ErrorReason::MessageEmpty),
         ("team:asia", too_long.as_str(), ErrorReason::MessageTooLarge),
     ] {
