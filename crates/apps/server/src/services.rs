@@ -49,12 +49,22 @@ pub(crate) async fn start(
     let authenticator = auth::register(context, &mut registry, deps).await?;
     cluster_keys::register(context, &mut registry, keys);
     webhooks::register(context, &mut registry).await?;
+    let is_dev = node.dev_credentials;
     let widgets = widget::register(context, &mut registry, routing_config);
     let console = web_console::register(context, &mut registry, node, widgets);
     let staff = auth::staff_directory(context);
     desk::register(context, &mut registry, staff.clone());
-    team_chat::register(context, &mut registry, staff);
+    team_chat::register(context, &mut registry, staff.clone());
     wallboard::register(context, &mut registry);
+    attachments::register(context, &mut registry);
+    customers::register(context, &mut registry);
+    let mut adapters = mail::factories();
+    adapters.extend(messengers::factories());
+    adapters.extend(channel_simulator::register(context, &mut registry, is_dev));
+    channels::register(context, &mut registry, adapters);
+    callbacks::register(context, &mut registry);
+    hotline::register(context, &mut registry);
+    incidents::register(context, &mut registry, staff);
     Ok(Services {
         methods: registry.methods,
         api: context.api.clone(),

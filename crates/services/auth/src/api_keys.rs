@@ -22,13 +22,19 @@ use crate::store::ApiKey;
 use crate::{Auth, jwt, tokens, users, v1};
 
 /// The scopes that an API key can have.
-pub const SCOPES: [&str; 10] = [
+pub const SCOPES: [&str; 16] = [
     "agents:write",
     "audit:read",
+    "channels:read",
+    "channels:write",
     "cluster:read",
     "cluster:write",
     "conversations:write",
+    "customers:read",
+    "customers:write",
     "events:read",
+    "incidents:read",
+    "incidents:write",
     "supervisor:read",
     "supervisor:write",
     "webhooks:read",

@@ -68,6 +68,32 @@ impl ApiClient {
         request: &R,
         deadline_ms: u64,
     ) -> Result<R::Response, Refusal> {
+        let call = ForwardCall {
+            deadline_ms,
+            ..ForwardCall::new(request)
+        };
+        decode_response(self.dispatch_as_system(call).await)
+    }
+
+    /// Like [`Self::call_as_system`], and commits a transaction in the same log entry if the command
+    /// succeeds. `attached_txn` comes from [`Store::attachment`](crate::Store::attachment), and is
+    /// written to the group that serves the call.
+    ///
+    /// # Errors
+    /// Returns the RPC's refusal, or `CONFLICT` if a precondition does not hold.
+    pub async fn call_as_system_with_writes<R: Rpc>(
+        &self,
+        request: &R,
+        attached_txn: Vec<u8>,
+    ) -> Result<R::Response, Refusal> {
+        let call = ForwardCall {
+            attached_txn: attached_txn.into(),
+            ..ForwardCall::new(request)
+        };
+        decode_response(self.dispatch_as_system(call).await)
+    }
+
+    async fn dispatch_as_system(&self, call: ForwardCall) -> CallResult {
         let principal = Principal {
             role: Role::Admin.into(),
             name: "system".to_owned(),
@@ -75,10 +101,9 @@ impl ApiClient {
         };
         let call = ForwardCall {
             principal: Some(Box::new(principal)),
-            deadline_ms,
-            ..ForwardCall::new(request)
+            ..call
         };
-        decode_response(self.dispatch(call).await)
+        self.dispatch(call).await
     }
 
     async fn dispatch(&self, call: ForwardCall) -> CallResult {

@@ -45,6 +45,35 @@ pub trait ClusterView: Send + Sync {
     /// Returns the lowest-numbered cell, whether or not it is running. Once there is one, it changes
     /// only if that cell is abandoned.
     fn first_cell(&self) -> Option<u32>;
+
+    /// Returns the cell in which a customer's next conversation opens. It changes if the account's
+    /// region gets a cell of its own, while records stay where they were written.
+    ///
+    /// # Errors
+    /// Returns `ACCOUNT_NOT_FOUND`, or a refusal with a retry hint while the cluster is forming.
+    fn cell_for_customer(&self, account: &str, customer: &str) -> Result<u32, Refusal>;
+
+    /// Returns the cells that served an account's customers before their region moved, newest first.
+    /// This is normally empty.
+    fn previous_cells(&self, account: &str) -> Vec<u32>;
+
+    /// Returns the cluster's nodes, sorted by name.
+    fn nodes(&self) -> Vec<ClusterNode>;
+}
+
+/// A node of the cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ClusterNode {
+    /// The node's name.
+    pub name: String,
+    /// The ID of its site.
+    pub site: String,
+    /// The origin at which browsers and providers reach it, such as `https://fra.example.com`.
+    pub public_url: String,
+    /// False if this node has lost contact with it.
+    pub is_reachable: bool,
+    /// True if an operator has drained the node or its site.
+    pub is_drained: bool,
 }
 
 /// Returns the configured profile of the agent with this ID.

@@ -11,6 +11,8 @@
 mod api;
 mod directory;
 mod entity;
+mod links;
+mod peers;
 mod runner;
 #[cfg(test)]
 mod runner_test;
@@ -34,8 +36,13 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 pub use api::{ApiClient, Dispatcher};
-pub use directory::{ClusterView, StaffDirectory, StaffUser, agent_profile};
+pub use directory::{ClusterNode, ClusterView, StaffDirectory, StaffUser, agent_profile};
 pub use entity::{Entity, Page, Snapshot, Stored};
+pub use links::{
+    Address, ChannelInfo, Channels, CustomerProfile, Customers, DataSubject, Files, Incidents, Link,
+    Links, PersonalData, VisitorTokens,
+};
+pub use peers::{PEER_PAYLOAD_BYTES_MAX, PeerHandler, PeerHandlers, Peers};
 pub use records::{Event, FeedEvent, Order, Scan};
 pub use requests::CONTROL_GROUP;
 pub use runner::{METRICS, Runner, Timer, Worker};
@@ -52,6 +59,10 @@ pub struct ServiceContext {
     pub store: Store,
     /// The public RPCs of the engine and of the other services.
     pub api: ApiClient,
+    /// The other services on this node.
+    pub links: Links,
+    /// The same service on other nodes.
+    pub peers: Arc<dyn Peers>,
     /// Encrypted values in the control group.
     pub vault: Vault,
     /// The routing configuration and the cells, from the local replica of the control group.
@@ -62,6 +73,8 @@ pub struct ServiceContext {
     pub cluster_id: String,
     /// The name of this node.
     pub node_name: String,
+    /// The ID of this node's site.
+    pub site: String,
     /// This node's data directory.
     pub data_dir: PathBuf,
     /// The node configuration, which changes when it is reloaded.
@@ -79,6 +92,10 @@ pub struct Registry {
     pub workers: Vec<Arc<dyn Worker>>,
     /// The handlers of due records.
     pub timers: Vec<Arc<dyn Timer>>,
+    /// Plain HTTP routes on the API port, such as a provider's webhook. They bypass authentication
+    /// and rate limits, so each one checks its own signature and bounds its own work. The cluster's
+    /// own pages may call them across origins.
+    pub routes: Vec<axum::Router>,
     /// The node's metrics registry.
     pub metrics: telemetry::metrics::Registry,
 }

@@ -110,7 +110,7 @@ impl RecordStore for MemoryStore {
     }
 }
 
-/// A cluster with this routing configuration, whose first cell is 1.
+/// A cluster with this routing configuration, one node `fra-n1`, and every customer in cell 1.
 pub struct FixedCluster(pub Option<Arc<RoutingConfig>>);
 
 impl ClusterView for FixedCluster {
@@ -120,6 +120,45 @@ impl ClusterView for FixedCluster {
 
     fn first_cell(&self) -> Option<u32> {
         Some(1)
+    }
+
+    fn cell_for_customer(&self, _account: &str, _customer: &str) -> Result<u32, Refusal> {
+        Ok(1)
+    }
+
+    fn previous_cells(&self, _account: &str) -> Vec<u32> {
+        Vec::new()
+    }
+
+    fn nodes(&self) -> Vec<crate::ClusterNode> {
+        vec![crate::ClusterNode {
+            name: "fra-n1".to_owned(),
+            site: "fra".to_owned(),
+            public_url: "https://fra.example.com".to_owned(),
+            is_reachable: true,
+            is_drained: false,
+        }]
+    }
+}
+
+/// Runs every peer call on this node, regardless of the node that it names.
+#[derive(Default)]
+pub struct LoopbackPeers(crate::PeerHandlers);
+
+#[async_trait::async_trait]
+impl crate::Peers for LoopbackPeers {
+    fn serve(&self, method: &'static str, handler: &Arc<dyn crate::PeerHandler>) {
+        self.0.insert(method, handler);
+    }
+
+    async fn call(
+        &self,
+        _node: &str,
+        method: &'static str,
+        request: bytes::Bytes,
+        _timeout: std::time::Duration,
+    ) -> Result<bytes::Bytes, Refusal> {
+        self.0.handle(method, request).await
     }
 }
 
@@ -177,6 +216,9 @@ pub fn context(env: Env, config: Config) -> (ServiceContext, Arc<MemoryStore>) {
         cluster_id: env.random.uuid(),
         cluster: Arc::new(FixedCluster(None)),
         node_name: "fra-n1".to_owned(),
+        site: "fra".to_owned(),
+        links: crate::Links::default(),
+        peers: Arc::new(LoopbackPeers::default()),
         data_dir: "/data".into(),
         stop: tokio_util::sync::CancellationToken::new(),
         env,

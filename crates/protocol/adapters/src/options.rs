@@ -1,0 +1,118 @@
+//! The options of an adapter: their descriptions, and their values for one channel account.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+
+/// Describes one option.
+#[derive(Debug, Clone, Copy)]
+pub struct OptionSpec {
+    /// The name, such as `imap_host`.
+    pub name: &'static str,
+    /// What the option does, in one sentence.
+    pub description: &'static str,
+    /// The value that applies if the option is not set, or `None` if it is required.
+    pub default: Option<&'static str>,
+    /// True if the value is stored encrypted and never shown.
+    pub secret: bool,
+}
+
+impl OptionSpec {
+    /// Describes an option that must have a value.
+    pub const fn required(name: &'static str, description: &'static str) -> Self {
+        Self {
+            name,
+            description,
+            default: None,
+            secret: false,
+        }
+    }
+
+    /// Describes an option with a default, which may be empty.
+    pub const fn optional(
+        name: &'static str,
+        default: &'static str,
+        description: &'static str,
+    ) -> Self {
+        Self {
+            default: Some(default),
+            ..Self::required(name, description)
+        }
+    }
+
+    /// Marks the option as secret.
+    #[must_use]
+    pub const fn secret(self) -> Self {
+        Self {
+            secret: true,
+            ..self
+        }
+    }
+}
+
+/// An option that is unknown, missing or malformed. It never contains the value.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("the option `{name}` {problem}")]
+pub struct OptionError {
+    /// The option's name.
+    pub name: String,
+    /// The rest of the sentence, such as `is required`.
+    pub problem: String,
+}
+
+impl OptionError {
+    /// Creates an error from an option's name and the rest of the sentence.
+    pub fn new(name: &str, problem: impl Into<String>) -> Self {
+        Self {
+            name: name.to_owned(),
+            problem: problem.into(),
+        }
+    }
+}
+
+/// The value of every option of one adapter. It contains secrets, so it does not implement `Debug`.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Options(BTreeMap<&'static str, String>);
+
+impl Options {
+    /// Combines the given values with the defaults. An empty value counts as not set.
+    ///
+    /// # Errors
+    /// Fails if a name is unknown, or if a required option has no value.
+    pub fn new<'a>(
+        specs: &[OptionSpec],
+        given: impl IntoIterator<Item = (&'a str, &'a str)>,
+    ) -> Result<Self, OptionError> {
+        let mut given: BTreeMap<&str, &str> = given.into_iter().collect();
+        let mut values = BTreeMap::new();
+        let mut missing = None;
+        for spec in specs {
+            let value = given.remove(spec.name).filter(|value| !value.is_empty());
+            match value.or(spec.default) {
+                Some(value) => drop(values.insert(spec.name, value.to_owned())),
+                None => missing = missing.or(Some(spec.name)),
+            }
+        }
+        if let Some(unknown) = given.keys().next() {
+            let names = Vec::from_iter(specs.iter().map(|spec| spec.name)).join(", ");
+            let problem = format!("is unknown; the adapter has: {names}");
+            return Err(OptionError::new(unknown, problem));
+        }
+        missing.map_or(Ok(Self(values)), |name| {
+            Err(OptionError::new(name, "is required"))
+        })
+    }
+
+    /// Returns an option's value, which is empty if it has none.
+    pub fn get(&self, name: &str) -> &str {
+        self.0.get(name).map_or("", String::as_str)
+    }
+
+    /// Parses an option's value. `expected` describes a valid one, such as `a port number`.
+    ///
+    /// # Errors
+    /// Fails if the value does not parse.
+    pub fn parse<T: FromStr>(&self, name: &str, expected: &str) -> Result<T, OptionError> {
+        let invalid = |_| OptionError::new(name, format!("must be {expected}"));
+        self.get(name).parse().map_err(invalid)
+    }
+}

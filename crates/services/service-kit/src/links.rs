@@ -1,0 +1,181 @@
+//! The traits through which services use each other without depending on each other's crates.
+
+use std::sync::{Arc, OnceLock, Weak};
+
+use bytes::Bytes;
+use proto_api::v1::{Attachment, Refusal};
+use requests::errors::not_leader;
+
+/// The services that other services can use. Cheap to clone.
+#[derive(Clone, Default)]
+pub struct Links {
+    /// Provided by `attachments`.
+    pub files: Link<dyn Files>,
+    /// Provided by `channels`.
+    pub channels: Link<dyn Channels>,
+    /// Provided by `customers`.
+    pub customers: Link<dyn Customers>,
+    /// Provided by `incidents`.
+    pub incidents: Link<dyn Incidents>,
+    /// Provided by `auth`.
+    pub visitor_tokens: Link<dyn VisitorTokens>,
+    /// Every service that stores something about customers, apart from `customers` itself.
+    pub personal_data: Arc<parking_lot::Mutex<Vec<Weak<dyn PersonalData>>>>,
+}
+
+/// A reference to another service. It is weak, because services refer to each other in cycles.
+pub struct Link<T: ?Sized>(Arc<OnceLock<Weak<T>>>);
+
+impl<T: ?Sized> Clone for Link<T> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
+impl<T: ?Sized> Default for Link<T> {
+    fn default() -> Self {
+        Self(Arc::default())
+    }
+}
+
+impl<T: ?Sized> Link<T> {
+    /// Provides the service. The caller keeps it alive, normally as the context of its handlers.
+    /// Later calls have no effect.
+    pub fn set(&self, service: &Arc<T>) {
+        self.0.set(Arc::downgrade(service)).ok();
+    }
+
+    /// Returns the service.
+    ///
+    /// # Errors
+    /// Returns a refusal with a retry hint while the node starts or shuts down.
+    pub fn get(&self) -> Result<Arc<T>, Refusal> {
+        let service = self.0.get().and_then(Weak::upgrade);
+        service.ok_or_else(|| not_leader(None))
+    }
+}
+
+/// A customer's ID on one channel account.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Address {
+    /// The channel account.
+    pub account: String,
+    /// The customer's ID on that account, normalized as in `OpenRequest.customer`.
+    pub customer: String,
+}
+
+/// Stores the files of conversations. A file belongs to an owner: the account and the customer that
+/// its conversation was opened with, regardless of who uploaded it or which channel carried it.
+#[async_trait::async_trait]
+pub trait Files: Send + Sync {
+    /// Returns the size limit of a file, which is 0 if attachments are disabled.
+    fn size_bytes_max(&self) -> u64;
+
+    /// Checks a file's size and type, and stores it durably. This is idempotent.
+    ///
+    /// # Errors
+    /// Returns `MESSAGE_TOO_LARGE` or `NOT_ALLOWED` for a file that is never accepted, and a refusal
+    /// with a retry hint otherwise.
+    async fn put(&self, owner: &Address, name: &str, bytes: Bytes) -> Result<Attachment, Refusal>;
+
+    /// Returns a file with its detected type.
+    ///
+    /// # Errors
+    /// Returns `NOT_FOUND` if the owner has no such file.
+    async fn get(&self, owner: &Address, id: &str) -> Result<(Attachment, Bytes), Refusal>;
+
+    /// Returns a signed absolute URL of a file, which works for `ttl_ms`.
+    fn url(&self, owner: &Address, id: &str, ttl_ms: u64) -> Result<String, Refusal>;
+}
+
+/// A channel account that has an adapter, as customers know it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ChannelInfo {
+    /// The channel's name, such as `WeChat`.
+    pub display_name: String,
+    /// How customers reach the account. May be empty.
+    pub public_address: String,
+    /// The phone number to give to customers while the account is down. May be empty.
+    pub hotline: String,
+    /// The accounts to use instead, in order of preference.
+    pub fallback_accounts: Vec<String>,
+    /// True while no site reaches the provider, or while the account is disabled.
+    pub is_down: bool,
+}
+
+/// Reaches customers on external channels.
+#[async_trait::async_trait]
+pub trait Channels: Send + Sync {
+    /// Describes an account from the local replica, or returns `None` if it has no adapter.
+    fn info(&self, account: &str) -> Option<ChannelInfo>;
+
+    /// Makes one attempt to send an automatic message that belongs to no conversation. `key`
+    /// identifies the message across attempts.
+    ///
+    /// # Errors
+    /// Returns `NOT_ALLOWED` if the account has no adapter or the provider will never accept the
+    /// message, and a refusal with a retry hint if the provider is unavailable.
+    async fn send(&self, to: &Address, key: &str, text: &str) -> Result<(), Refusal>;
+
+    /// Also sends a conversation's future replies to an address that its customer gave. The address
+    /// does not become one of the customer's identities. This is idempotent.
+    ///
+    /// # Errors
+    /// Returns `NOT_ALLOWED` if the account has no adapter or a different residency.
+    async fn reply_at(&self, conversation_id: &str, to: &Address) -> Result<(), Refusal>;
+}
+
+/// The part of a customer's profile that other services use.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct CustomerProfile {
+    /// The profile's ID.
+    pub id: String,
+    /// The customer's language tag. May be empty.
+    pub language: String,
+    /// The other identities that are proven to be the same person as the one that was looked up.
+    pub verified: Vec<Address>,
+}
+
+/// Looks up customer profiles.
+#[async_trait::async_trait]
+pub trait Customers: Send + Sync {
+    /// Returns the profile that has this identity, if there is one.
+    async fn find(&self, identity: &Address) -> Result<Option<CustomerProfile>, Refusal>;
+}
+
+/// What the open incidents ask of other services. The answers come from the local replica.
+pub trait Incidents: Send + Sync {
+    /// Returns true if a playbook offers callbacks to this account or queue. `queue` may be empty.
+    fn offers_callback(&self, account: &str, queue: &str) -> bool;
+
+    /// Returns the SIP URI to which this account's calls are redirected, if there is one.
+    fn announcement_uri(&self, account: &str) -> Option<String>;
+}
+
+/// Issues visitor tokens for a customer whose identity another service has established.
+pub trait VisitorTokens: Send + Sync {
+    /// Returns a token that reaches only one conversation, and its expiry in Unix milliseconds.
+    fn issue(&self, customer: &Address, conversation_id: &str) -> Result<(String, u64), Refusal>;
+}
+
+/// A customer's identity, with the IDs of all its conversations.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct DataSubject {
+    /// The identity.
+    pub identity: Address,
+    /// The conversations that were opened with this identity.
+    pub conversation_ids: Vec<String>,
+}
+
+/// Exports and erases what one service stores about a customer.
+#[async_trait::async_trait]
+pub trait PersonalData: Send + Sync {
+    /// Returns the stored data as pairs of a kind and a JSON value.
+    async fn export(
+        &self,
+        subject: &DataSubject,
+    ) -> Result<Vec<(&'static str, serde_json::Value)>, Refusal>;
+
+    /// Deletes the stored data. This is idempotent.
+    async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal>;
+}
