@@ -22,4 +22,4 @@ pub mod server;
 mod shifts;
 
 pub use edge::{CallAudit, Edge, EdgeDeps, StreamRegistry};
-pub use server::{AccessControl, OriginPolicy, RoutesError, routes};
+pub use server::{AccessControl, OriginPolicy, RoutesError, routes, with_cors};

@@ -80,6 +80,14 @@ pub fn routes(
     Ok(Routes::from(router).prepare())
 }
 
+/// Applies the API's origin policy to plain HTTP routes.
+pub fn with_cors(routes: axum::Router, origins: OriginPolicy) -> axum::Router {
+    match routes.has_routes() {
+        true => routes.route_layer(OriginFilterLayer::new(origins)),
+        false => routes,
+    }
+}
+
 /// Returns the descriptors of the public packages in `methods`, of their imports, and of the
 /// `google.rpc` error details that refusals carry. Each file appears once. The internal
 /// node-to-node and storage schemas are not exposed.

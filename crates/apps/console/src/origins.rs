@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use proto_api::v1::Refusal;
 use service_kit::{CONTROL_GROUP, Entity, Transaction};
+use topology::state::NodeRecord;
 use types::ids::NodeId;
 
 use crate::Console;
@@ -44,19 +45,27 @@ impl Console {
         is_configured || self.own_origins().contains(origin)
     }
 
+    /// Returns the origin at which browsers reach a node.
+    pub fn public_url_of(&self, id: NodeId, node: &NodeRecord) -> String {
+        if id.0 == self.node.id {
+            return self.node.public_url.clone();
+        }
+        let records = self.context.store.local_control();
+        match records.get::<PublicUrl>(&id.0.to_string()) {
+            Ok(Some(published)) => published.value.url,
+            _ => config::origin_of(&node.addresses.api, false),
+        }
+    }
+
     /// Returns the site and the public URL of every member, sorted by site. Each URL appears once.
     pub(crate) fn public_urls(&self) -> Vec<(String, String)> {
-        let (state, records) = ((self.node.control)(), self.context.store.local_control());
+        let state = (self.node.control)();
         let mut urls = vec![(self.node.site.clone(), self.node.public_url.clone())];
         for (id, node) in &state.nodes {
             if id.0 == self.node.id || node.removed_wall_ms.is_some() {
                 continue;
             }
-            let url = match records.get::<PublicUrl>(&id.0.to_string()) {
-                Ok(Some(published)) => published.value.url,
-                _ => config::origin_of(&node.addresses.api, false),
-            };
-            urls.push((node.site.to_string(), url));
+            urls.push((node.site.to_string(), self.public_url_of(*id, node)));
         }
         urls.sort();
         let mut seen = BTreeSet::new();

@@ -64,6 +64,7 @@ use verify::live::{LocalVerification, VerifyJobs, VerifySources};
 
 use crate::drain;
 use crate::keys::ConnectedKeys;
+use crate::local_cluster::LocalCluster;
 use crate::services::Services;
 use crate::start::{BoundListeners, NodeStorage, RunningNode};
 
@@ -379,7 +380,7 @@ fn serve_peers(
     env: &Env,
     (listener, advertised): (Box<dyn Listener>, &AdvertisedAddresses),
     control: &ControlPlane,
-    (services, keys): (&NodeServices, Arc<ConnectedKeys>),
+    (services, keys, cluster): (&NodeServices, Arc<ConnectedKeys>, &LocalCluster),
 ) -> Server {
     let forwards = ForwardHandler {
         keys,
@@ -388,7 +389,7 @@ fn serve_peers(
         connected_edges: services.connected_edges.clone(),
         control: control.state.clone(),
         introspection: services.node_status.clone(),
-        admin: Arc::new(services.node_admin.clone()),
+        admin: cluster.node_methods(Arc::new(services.node_admin.clone())),
     };
     let callers = ListenerRole::Nodes {
         consensus: ServiceSet {
@@ -408,13 +409,14 @@ fn serve_peers(
     Server::start(listener, callers, limits, &env.random)
 }
 
-/// Returns the facilities that the node provides to the service crates.
+/// Returns the facilities that the node provides to the service crates, and their view of the
+/// cluster.
 fn service_context(
     env: &Env,
     (storage, deps): (&NodeStorage, &NodeDeps),
     (control, inner): (&ControlPlane, &NodeServices),
     stop: &CancellationToken,
-) -> ServiceContext {
+) -> (ServiceContext, Arc<LocalCluster>) {
     let (keyring, config) = (storage.keys.keyring().clone(), deps.live.subscribe());
     let records = record_store::ClusterRecords::new(
         Arc::new(inner.forwarder.clone()),
@@ -422,19 +424,28 @@ fn service_context(
         inner.cells.clone(),
     );
     let store = Store::new(Arc::new(records), keyring.clone(), config.clone());
-    ServiceContext {
+    let cluster = Arc::new(LocalCluster::new(
+        types::ids::NodeId(storage.identity.node_id),
+        control.state.clone(),
+        inner.forwarder.clone(),
+    ));
+    let context = ServiceContext {
         env: env.clone(),
         api: service_kit::ApiClient::default(),
         vault: Vault::new(env.clone(), store.clone(), keyring.clone()),
         store,
         keyring,
-        cluster: Arc::new(crate::services::LocalCluster(control.state.clone())),
+        links: service_kit::Links::default(),
+        peers: cluster.clone(),
+        cluster: cluster.clone(),
+        site: storage.identity.site.clone(),
         cluster_id: storage.identity.cluster_id.clone(),
         node_name: storage.identity.node_name.clone(),
         data_dir: storage.dir.clone(),
         config,
         stop: stop.clone(),
-    }
+    };
+    (context, cluster)
 }
 
 /// Connects the node's keys to the cluster, and starts their background tasks.
@@ -530,7 +541,7 @@ async fn serve_clients(
     })
 }
 
-/// Returns the routes of the API port: the RPCs and the web pages.
+/// Returns the routes of the API port: the RPCs, the web pages and the services' own routes.
 fn client_routes(
     (config, env): (&Config, &Env),
     (edge, methods, health): (&Edge, &MethodTable, &Health),
@@ -540,9 +551,12 @@ fn client_routes(
     let origins: api::OriginPolicy =
         Arc::new(move |origin, host| console.allows_origin(origin, host));
     let access = access_control(config, env, features);
-    let rpcs = api::routes(edge, methods, health, origins, access)
+    let rpcs = api::routes(edge, methods, health, origins.clone(), access)
         .map_err(|error| NodeError::Routes(error.into()))?;
-    let router = web_console::add_routes(rpcs.into_axum_router(), &features.console);
+    let mut router = web_console::add_routes(rpcs.into_axum_router(), &features.console);
+    for routes in &features.routes {
+        router = router.merge(api::with_cors(routes.clone(), origins.clone()));
+    }
     Ok(Routes::from(router).prepare())
 }
 
@@ -625,12 +639,14 @@ pub(crate) async fn build_node(
     let node_info = (&deps, listeners.addresses);
     let inner = services(env, &storage, &control, stop.token(), node_info)?;
     let peer_port = (listeners.peer, &listeners.advertised);
-    let context = service_context(env, (&storage, &deps), (&control, &inner), stop.token());
+    let (context, cluster) =
+        service_context(env, (&storage, &deps), (&control, &inner), stop.token());
     let keys = connect_keys(&storage, (&control, &inner), &context);
-    let peer = serve_peers(env, peer_port, &control, (&inner, keys.clone()));
+    let peer = serve_peers(env, peer_port, &control, (&inner, keys.clone(), &cluster));
     let addresses = (&listeners.addresses, &listeners.advertised);
     let console = console_inputs((config, &deps), (&storage.identity, &control), addresses);
     let features = crate::services::start(&context, keys.clone(), console).await?;
+    cluster.console.set(&features.console);
     let client_services = serve_clients(
         (config, env),
         listeners.api,

@@ -19,6 +19,7 @@ mod disk_tokens;
 mod drain;
 mod introspect;
 mod keys;
+mod local_cluster;
 mod metrics;
 #[cfg(test)]
 mod reference_test;

@@ -5,13 +5,12 @@ use std::sync::Arc;
 
 use api::Edge;
 use cluster_keys::KeyHost;
-use control_state::{ControlStateWatch, RoutingConfigWatch};
+use control_state::RoutingConfigWatch;
 use ports::{AuditLog, Authenticator, CallResult};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::internal;
 use requests::methods::MethodTable;
-use service_kit::{ApiClient, ClusterView, Dispatcher, Registry, Runner, ServiceContext};
-use types::routing_config::RoutingConfig;
+use service_kit::{ApiClient, Dispatcher, Registry, Runner, ServiceContext};
 use web_console::{Console, LocalNode};
 
 /// What the services provide to the rest of the node.
@@ -24,6 +23,8 @@ pub(crate) struct Services {
     pub(crate) audit: Arc<dyn AuditLog>,
     /// The web pages, and the browser origins that may call the API.
     pub(crate) console: Arc<Console>,
+    /// The services' plain HTTP routes.
+    pub(crate) routes: Vec<axum::Router>,
     pub(crate) runner: Arc<Runner>,
     pub(crate) metrics: telemetry::metrics::Registry,
 }
@@ -71,6 +72,7 @@ pub(crate) async fn start(
         authenticator,
         audit,
         console,
+        routes: registry.routes,
         runner: Runner::start(context, registry.workers, registry.timers),
         metrics: registry.metrics,
     })
@@ -102,22 +104,5 @@ impl Dispatcher for EdgeDispatcher {
             Some(method) => self.edge.call_for_service(method, call).await,
             None => Err(internal(format!("{} is not a unary RPC", call.method))),
         }
-    }
-}
-
-/// Shows the services this node's replica of the control state.
-pub(crate) struct LocalCluster(pub(crate) ControlStateWatch);
-
-impl ClusterView for LocalCluster {
-    fn routing_config(&self) -> Option<Arc<RoutingConfig>> {
-        let state = self.0.latest();
-        state
-            .routing_configs
-            .last()
-            .map(|active| active.config.clone())
-    }
-
-    fn first_cell(&self) -> Option<u32> {
-        self.0.latest().cells.keys().next().map(|cell| cell.0)
     }
 }

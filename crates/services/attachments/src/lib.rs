@@ -10,7 +10,10 @@ pub mod v1 {
 
 #[allow(clippy::all, reason = "generated code")]
 mod stored {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.attachments.store.v1.rs"));
+    include!(concat!(
+        env!("OUT_DIR"),
+        "/antiphon.attachments.store.v1.rs"
+    ));
 }
 
 /// Adds the service to a node.

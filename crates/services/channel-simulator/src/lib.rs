@@ -14,7 +14,11 @@ mod stored {
 }
 
 /// Adds the service to a node.
-pub fn register(_context: &ServiceContext, registry: &mut Registry, _is_dev: bool) -> Option<std::sync::Arc<dyn adapters::AdapterFactory>> {
+pub fn register(
+    _context: &ServiceContext,
+    registry: &mut Registry,
+    _is_dev: bool,
+) -> Option<std::sync::Arc<dyn adapters::AdapterFactory>> {
     registry.methods.add_schema(&v1::SCHEMA);
     None
 }

@@ -14,6 +14,10 @@ mod stored {
 }
 
 /// Adds the service to a node.
-pub fn register(_context: &ServiceContext, registry: &mut Registry, _factories: Vec<std::sync::Arc<dyn adapters::AdapterFactory>>) {
+pub fn register(
+    _context: &ServiceContext,
+    registry: &mut Registry,
+    _factories: Vec<std::sync::Arc<dyn adapters::AdapterFactory>>,
+) {
     registry.methods.add_schema(&v1::SCHEMA);
 }

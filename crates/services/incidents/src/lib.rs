@@ -14,6 +14,10 @@ mod stored {
 }
 
 /// Adds the service to a node.
-pub fn register(_context: &ServiceContext, registry: &mut Registry, _staff: std::sync::Arc<dyn service_kit::StaffDirectory>) {
+pub fn register(
+    _context: &ServiceContext,
+    registry: &mut Registry,
+    _staff: std::sync::Arc<dyn service_kit::StaffDirectory>,
+) {
     registry.methods.add_schema(&v1::SCHEMA);
 }

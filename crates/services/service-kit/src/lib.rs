@@ -39,8 +39,8 @@ pub use api::{ApiClient, Dispatcher};
 pub use directory::{ClusterNode, ClusterView, StaffDirectory, StaffUser, agent_profile};
 pub use entity::{Entity, Page, Snapshot, Stored};
 pub use links::{
-    Address, ChannelInfo, Channels, CustomerProfile, Customers, DataSubject, Files, Incidents, Link,
-    Links, PersonalData, VisitorTokens,
+    Address, ChannelInfo, Channels, CustomerProfile, Customers, DataSubject, Files, Incidents,
+    Link, Links, PersonalData, VisitorTokens,
 };
 pub use peers::{PEER_PAYLOAD_BYTES_MAX, PeerHandler, PeerHandlers, Peers};
 pub use records::{Event, FeedEvent, Order, Scan};

@@ -48,7 +48,7 @@ impl OriginFilterLayer {
         // Only requests from allowed origins reach this layer.
         let cors = CorsLayer::new()
             .allow_origin(AllowOrigin::mirror_request())
-            .allow_methods([Method::POST])
+            .allow_methods([Method::GET, Method::POST, Method::PUT])
             .allow_headers(AllowHeaders::mirror_request())
             .allow_private_network(true)
             .expose_headers(EXPOSED_HEADERS)

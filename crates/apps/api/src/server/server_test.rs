@@ -144,7 +144,7 @@ async fn only_allowed_origins_can_call() {
     let (status, headers) = http_call(preflight.header("origin", ALLOWED_ORIGIN)).await;
     assert_eq!(status, StatusCode::OK);
     assert_eq!(headers["access-control-allow-origin"], ALLOWED_ORIGIN);
-    assert_eq!(headers["access-control-allow-methods"], "POST");
+    assert_eq!(headers["access-control-allow-methods"], "GET,POST,PUT");
     assert_eq!(
         headers["access-control-allow-headers"],
         "authorization,content-type,x-grpc-web"

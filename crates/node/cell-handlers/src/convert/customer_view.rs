@@ -39,6 +39,7 @@ pub(crate) fn customer_item(item: TranscriptItem) -> CustomerTranscriptItem {
             author: message.author.map(customer_author),
             text: message.text,
             sent_ms: message.sent_ms,
+            attachments: Vec::new(),
         }),
         transcript_item::Content::Change(change) => {
             // The text of any other change is a queue, an agent or an internal reason.

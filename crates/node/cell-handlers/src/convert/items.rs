@@ -153,6 +153,7 @@ fn message(
         author: Some(speakers.author(&message.author, look_up)),
         text: text(&message.body),
         sent_ms: message.sent_ms,
+        attachments: Vec::new(),
     }
 }
 

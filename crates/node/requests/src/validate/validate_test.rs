@@ -442,6 +442,7 @@ fn missing_owner_epoch_or_session_names_the_field() {
             session,
             owner_epoch,
             sent_ms: 0,
+            attachments: Vec::new(),
         })
     };
     assert_eq!(unary_action(&reply(5, 2)), Ok(()));

@@ -341,6 +341,7 @@ pub fn message(
             }),
             text: text.to_owned(),
             sent_ms: 0,
+            attachments: Vec::new(),
         })),
         ..Default::default()
     }
@@ -359,6 +360,7 @@ fn customer_item(item: &api::TranscriptItem) -> api::CustomerTranscriptItem {
         }),
         text: message.text,
         sent_ms: message.sent_ms,
+        attachments: Vec::new(),
     };
     api::CustomerTranscriptItem {
         sequence: item.sequence,

@@ -1,0 +1,180 @@
+//! Shows the services the rest of the cluster, and carries their calls to other nodes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use acd::refusal::Refusal as AcdRefusal;
+use bytes::Bytes;
+use cell_handlers::CellLocator as _;
+use cells::shard_map::ControlShardMap;
+use control_state::ControlStateWatch;
+use forward::Forwarder;
+use ports::{CallResult, NodeAdmin};
+use proto_api::v1::{ErrorReason, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{RefusalExt as _, acd_refusal, internal, refusal};
+use requests::limits::RETRY_BUSY_MS;
+use service_kit::{
+    ClusterNode, ClusterView, Link, PEER_PAYLOAD_BYTES_MAX, PeerHandler, PeerHandlers, Peers,
+};
+use types::ids::{AccountId, CellId, NodeId};
+use types::routing_config::RoutingConfig;
+use web_console::Console;
+
+/// Distinguishes a service's peer method from the paths of RPCs, which start with a slash.
+const METHOD_PREFIX: &str = "service:";
+
+/// The cluster as this node's replica of the control state and its connections show it.
+pub(crate) struct LocalCluster {
+    node_id: NodeId,
+    control: ControlStateWatch,
+    forwarder: Forwarder,
+    handlers: PeerHandlers,
+    /// Knows the nodes' public URLs, once it has started.
+    pub(crate) console: Link<Console>,
+}
+
+impl LocalCluster {
+    pub(crate) fn new(node_id: NodeId, control: ControlStateWatch, forwarder: Forwarder) -> Self {
+        Self {
+            node_id,
+            control,
+            forwarder,
+            handlers: PeerHandlers::default(),
+            console: Link::default(),
+        }
+    }
+
+    /// Returns the handler of the calls that are addressed to this node: the services' peer methods,
+    /// and otherwise those of `admin`.
+    pub(crate) fn node_methods(&self, admin: Arc<dyn NodeAdmin>) -> Arc<dyn NodeAdmin> {
+        let services = self.handlers.clone();
+        Arc::new(NodeMethods { services, admin })
+    }
+}
+
+impl ClusterView for LocalCluster {
+    fn routing_config(&self) -> Option<Arc<RoutingConfig>> {
+        let state = self.control.latest();
+        let active = state.routing_configs.last();
+        active.map(|active| active.config.clone())
+    }
+
+    fn first_cell(&self) -> Option<u32> {
+        self.control.latest().cells.keys().next().map(|cell| cell.0)
+    }
+
+    fn cell_for_customer(&self, account: &str, customer: &str) -> Result<u32, Refusal> {
+        let shards = ControlShardMap::new(self.control.clone());
+        let cell = shards.cell_for_customer(account, customer)?;
+        let config = self.routing_config().zip(AccountId::new(account).ok());
+        if config.is_some_and(|(config, id)| !config.channel_accounts.contains_key(&id)) {
+            let account = account.to_owned();
+            return Err(acd_refusal(&AcdRefusal::AccountNotFound { account }));
+        }
+        Ok(cell.0)
+    }
+
+    fn previous_cells(&self, account: &str) -> Vec<u32> {
+        let site = AccountId::new(account).ok().and_then(|account| {
+            let config = self.routing_config()?;
+            Some(config.channel_accounts.get(&account)?.site.clone())
+        });
+        let (Some(site), Ok(current)) = (site, self.cell_for_customer(account, account)) else {
+            return Vec::new();
+        };
+        let state = self.control.latest();
+        let previous = state.previous_owners(&site, CellId(current));
+        let existing = previous
+            .iter()
+            .filter(|cell| state.cells.contains_key(cell));
+        existing.rev().map(|cell| cell.0).collect()
+    }
+
+    fn nodes(&self) -> Vec<ClusterNode> {
+        let (state, console) = (self.control.latest(), self.console.get().ok());
+        let members = state.member_nodes().map(|(id, node)| ClusterNode {
+            name: node.name.to_string(),
+            site: node.site.to_string(),
+            public_url: match &console {
+                Some(console) => console.public_url_of(id, node),
+                None => config::origin_of(&node.addresses.api, false),
+            },
+            is_reachable: id == self.node_id || self.forwarder.is_connected(id.0),
+            is_drained: state.drained(id).is_some(),
+        });
+        let mut nodes: Vec<_> = members.collect();
+        nodes.sort_by(|a, b| a.name.cmp(&b.name));
+        nodes
+    }
+}
+
+#[async_trait::async_trait]
+impl Peers for LocalCluster {
+    fn serve(&self, method: &'static str, handler: &Arc<dyn PeerHandler>) {
+        self.handlers.insert(method, handler);
+    }
+
+    async fn call(
+        &self,
+        node: &str,
+        method: &'static str,
+        request: Bytes,
+        timeout: Duration,
+    ) -> Result<Bytes, Refusal> {
+        if request.len() > PEER_PAYLOAD_BYTES_MAX {
+            return Err(internal(format!("a request to {method} is too large")));
+        }
+        let unreachable = || {
+            let message = format!("node {node} is unreachable");
+            let refused = refusal(ErrorReason::NodeUnreachable, message);
+            refused.with("node", node).retry(RETRY_BUSY_MS)
+        };
+        let id = {
+            let state = self.control.latest();
+            let mut members = state.member_nodes();
+            let found = members.find(|(_, known)| known.name.as_str() == node);
+            found.ok_or_else(unreachable)?.0
+        };
+        let calling = async {
+            if id == self.node_id {
+                return Some(self.handlers.handle(method, request).await);
+            }
+            let call = ForwardCall {
+                method: format!("{METHOD_PREFIX}{method}"),
+                payload: request,
+                ..ForwardCall::default()
+            };
+            self.forwarder.node_admin_call(id.0, call, timeout).await
+        };
+        match tokio::time::timeout(timeout, calling).await {
+            Ok(Some(Err(lost))) if lost.reason() == ErrorReason::OutcomeUnknown => {
+                Err(unreachable())
+            }
+            Ok(Some(result)) => result,
+            Ok(None) | Err(_) => Err(unreachable()),
+        }
+    }
+}
+
+struct NodeMethods {
+    services: PeerHandlers,
+    admin: Arc<dyn NodeAdmin>,
+}
+
+#[async_trait::async_trait]
+impl NodeAdmin for NodeMethods {
+    fn handles(&self, method: &str) -> bool {
+        method.starts_with(METHOD_PREFIX) || self.admin.handles(method)
+    }
+
+    async fn execute(&self, node: &str, call: ForwardCall) -> CallResult {
+        let Some(method) = call.method.strip_prefix(METHOD_PREFIX) else {
+            return self.admin.execute(node, call).await;
+        };
+        let handling = self.services.handle(method, call.payload.clone());
+        let deadline = Duration::from_millis(call.deadline_ms);
+        let result = tokio::time::timeout(deadline, handling).await;
+        result.unwrap_or_else(|_| Err(requests::errors::outcome_unknown()))
+    }
+}
