@@ -13,13 +13,15 @@ use crate::Console;
 use crate::files::not_found;
 
 /// The screens of the staff console. The page itself interprets the rest of the path.
-const SCREENS: [&str; 8] = [
+const SCREENS: [&str; 10] = [
     "sign-in",
     "setup",
     "desk",
     "team",
     "conversations",
+    "customers",
     "wallboard",
+    "incidents",
     "cluster",
     "settings",
 ];
@@ -37,6 +39,8 @@ pub fn add_routes(router: Router, console: &Arc<Console>) -> Router {
         .route("/", serve(home))
         .route("/assets/{*path}", serve(asset))
         .route("/favicon.ico", serve(favicon))
+        .route("/resume", serve(resume_page))
+        .route("/status", serve(status_page))
         .route("/widget", serve(widget_page))
         .route("/widget.js", serve(widget_loader));
     for screen in SCREENS {
@@ -65,6 +69,14 @@ fn favicon(console: &Console, request: &Request) -> Response {
 
 fn staff_page(console: &Console, request: &Request) -> Response {
     page(console, "console.html", None, request)
+}
+
+fn resume_page(console: &Console, request: &Request) -> Response {
+    page(console, "resume.html", None, request)
+}
+
+fn status_page(console: &Console, request: &Request) -> Response {
+    page(console, "status.html", None, request)
 }
 
 fn widget_loader(console: &Console, request: &Request) -> Response {
