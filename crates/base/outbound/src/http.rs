@@ -2,6 +2,7 @@
 //!
 //! Unlike the rest of a node, this client opens its own sockets, so the simulation cannot run it.
 
+use std::error::Error;
 use std::io;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use rustls::pki_types::pem::PemObject as _;
 
 /// Timeout for establishing a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const ERROR_CHARS_MAX: usize = 160;
 
 /// Returns a builder for a client that follows no redirects and ignores proxy variables. The caller
 /// sets the request timeout.
@@ -57,4 +59,23 @@ pub async fn read_body(mut response: reqwest::Response, bytes_max: usize) -> io:
         body.extend_from_slice(&chunk);
     }
     Ok(body)
+}
+
+/// Parses a `Retry-After` header, which is a number of seconds or an HTTP date.
+pub fn parse_retry_after(value: &str, now_s: u64) -> Option<Duration> {
+    if let Ok(seconds) = value.parse() {
+        return Some(Duration::from_secs(seconds));
+    }
+    let parser = jiff::fmt::rfc2822::DateTimeParser::new();
+    let at_s = u64::try_from(parser.parse_timestamp(value).ok()?.as_second()).ok()?;
+    Some(Duration::from_secs(at_s.saturating_sub(now_s)))
+}
+
+/// Describes the innermost cause of an error, such as a refused connection, in at most 160
+/// characters.
+pub fn root_cause(mut error: &(dyn Error + 'static)) -> String {
+    while let Some(source) = error.source() {
+        error = source;
+    }
+    error.to_string().chars().take(ERROR_CHARS_MAX).collect()
 }
