@@ -5,9 +5,11 @@
 //! in `server::config`.
 
 mod agent;
+mod callback;
 mod cluster;
 mod credentials;
 mod desk;
+mod hotline;
 mod keys;
 mod login;
 mod replay;
@@ -22,8 +24,10 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
+pub use self::hotline::{HotlineArgs, HotlineCommand, HotlineSetArgs};
 pub use self::wallboard::{ThresholdsArgs, WallboardArgs, WallboardCommand};
 pub use agent::{AgentArgs, AgentCommand, AgentMoveArgs, AgentSignOutArgs};
+pub use callback::{CallbackArgs, CallbackCommand, CallbackRequestArgs, CallbackSettingsArgs};
 pub use cli_kit::OutputFormat;
 pub use cluster::{
     CellArgs, CellCommand, DrainArgs, DrillArgs, DrillCommand, DrillEndArgs, DrillSiteArgs,
@@ -158,6 +162,10 @@ pub enum Command {
     Replay(ReplayArgs),
     /// Configure the chat widget of a channel account.
     Widget(WidgetArgs),
+    /// Distribute phone calls among the sites' PBXs.
+    Hotline(HotlineArgs),
+    /// List and request callbacks, and set what customers are offered.
+    Callback(CallbackArgs),
     /// Manage the webhooks that send business events to other systems.
     Webhook(WebhookArgs),
     /// Follow business events, such as conversations that open and close.
@@ -619,7 +627,7 @@ mod tests {
             .collect();
         let expected = "dev init serve join token key recover login logout whoami context user \
          api-key secret status verify preflight routing intents wallboard queue agent shift \
-         conversation canned-reply team-chat site node spool layout drill cell replay widget webhook event config \
+         conversation canned-reply team-chat site node spool layout drill cell replay widget hotline callback webhook event config \
          log whatif report audit support-bundle completion man version";
         assert_eq!(names.join(" "), expected);
     }

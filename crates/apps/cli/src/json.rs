@@ -21,6 +21,8 @@ const SCHEMAS: &[&Schema] = &[
     &team_chat::v1::SCHEMA,
     &desk::v1::SCHEMA,
     &widget::v1::SCHEMA,
+    &hotline::v1::SCHEMA,
+    &callbacks::v1::SCHEMA,
     &web_console::v1::SCHEMA,
     &cluster_keys::v1::SCHEMA,
 ];

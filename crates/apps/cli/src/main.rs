@@ -12,6 +12,7 @@ mod api_key;
 mod archive;
 mod args;
 mod audit;
+mod callback;
 mod canned_reply;
 mod cell;
 mod connection;
@@ -22,6 +23,7 @@ mod drain;
 mod drill;
 mod error;
 mod event;
+mod hotline;
 mod intents;
 mod json;
 mod keys;
@@ -191,6 +193,8 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
         Command::TeamChat(args) => team_chat::run(args).await,
         Command::Wallboard(args) => wallboard::run(args).await,
         Command::Widget(args) => widget::run(args).await,
+        Command::Hotline(args) => hotline::run(args).await,
+        Command::Callback(args) => callback::run(args).await,
         Command::Webhook(args) => webhook::run(args, terminal).await,
         Command::Event(args) => event::run(args).await,
         Command::Log(args) => log::run(args).await,

@@ -74,6 +74,8 @@ pub struct DevOptions {
     pub telemetry: TelemetryConfig,
     /// Settings for the external hook that routes new conversations.
     pub intake: IntakeConfig,
+    /// The `listen.sip` address of the first node. If empty, no node receives SIP.
+    pub sip: String,
     /// Single sign-on settings for all nodes.
     pub oidc: OidcConfig,
     /// Webhook settings for all nodes.
@@ -95,6 +97,7 @@ impl Default for DevOptions {
             origins: Vec::new(),
             telemetry: TelemetryConfig::default(),
             intake: IntakeConfig::default(),
+            sip: String::new(),
             oidc: OidcConfig::default(),
             webhooks: WebhooksConfig::default(),
             process: ProcessHandles::default(),
@@ -302,6 +305,9 @@ pub fn config(options: &DevOptions, at: usize) -> Config {
     config.listen.peer.set_port(port(1));
     let admin = SocketAddr::from((Ipv4Addr::LOCALHOST, port(2)));
     config.listen.admin = admin.to_string();
+    if at == 0 {
+        config.listen.sip.clone_from(&options.sip);
+    }
     config.cors.allowed_origins = options.origins.clone();
     config.telemetry = options.telemetry.clone();
     config.intake = options.intake.clone();

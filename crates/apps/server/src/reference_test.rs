@@ -17,6 +17,8 @@ static SCHEMAS: &[&Schema] = &[
     &team_chat::v1::SCHEMA,
     &desk::v1::SCHEMA,
     &widget::v1::SCHEMA,
+    &hotline::v1::SCHEMA,
+    &callbacks::v1::SCHEMA,
     &web_console::v1::SCHEMA,
 ];
 const ERROR_REASON: &str = "antiphon.api.v1.ErrorReason";

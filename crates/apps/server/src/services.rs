@@ -64,7 +64,8 @@ pub(crate) async fn start(
     adapters.extend(channel_simulator::register(context, &mut registry, is_dev));
     channels::register(context, &mut registry, adapters);
     callbacks::register(context, &mut registry);
-    hotline::register(context, &mut registry);
+    let sip = context.config.borrow().listen.sip();
+    hotline::register(context, &mut registry, sip.map_err(io::Error::other)?)?;
     incidents::register(context, &mut registry, staff);
     Ok(Services {
         methods: registry.methods,

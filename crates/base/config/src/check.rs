@@ -161,6 +161,10 @@ fn check_port_conflicts(config: &Config, found: &mut Vec<ConfigProblem>) {
             push(found, "listen.admin", message);
         }
     }
+    if listen.sip().is_err() {
+        let message = format!("\"{}\" is not of the form address:port", listen.sip);
+        push(found, "listen.sip", message);
+    }
     if same_port(listen.api, listen.peer) {
         push(
             found,

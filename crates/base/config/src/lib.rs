@@ -138,6 +138,14 @@ impl ListenConfig {
         }
     }
 
+    /// Returns the address of the SIP listener, or `None` if it is disabled.
+    ///
+    /// # Errors
+    /// Fails if `listen.sip` is not a valid socket address.
+    pub fn sip(&self) -> Result<Option<SocketAddr>, AddrParseError> {
+        (!self.sip.is_empty()).then(|| self.sip.parse()).transpose()
+    }
+
     /// Returns true if `target` is recognizably one of this node's own addresses. Host names are
     /// not resolved.
     #[must_use]

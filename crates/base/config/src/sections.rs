@@ -58,6 +58,9 @@ crate::keys::declare! {
         /// disabled. These endpoints have no authentication. A non-loopback address is allowed but
         /// logs a warning.
         admin: String = loopback(ADMIN_PORT).to_string();
+        /// The UDP address of the voice hotline's SIP redirect server, such as `10.1.0.4:5060`. If
+        /// empty, the node takes no calls and probes no PBX.
+        sip: String = String::new();
         /// The `host:port` that clients use to reach `api`. Defaults to the `api` address.
         advertise_api: String = String::new();
         /// The `host:port` that other nodes use to reach `peer`. Defaults to the `peer` address.

@@ -151,7 +151,9 @@ impl ApplyContext<'_> {
     /// Applies events, and appends the business events among them to the feed.
     fn evolve_for(&mut self, cause: Option<&Command>, events: Vec<Event>) {
         for event in &events {
-            if let Some(reported) = feed::business_event(self.state, event, cause) {
+            let business = feed::business_event(self.state, event, cause);
+            let unread = feed::unread_event(self.state, event);
+            for reported in business.into_iter().chain(unread) {
                 let wall_ms = self.state.meta.wall_ms;
                 self.state.records.append_event(reported, wall_ms);
             }

@@ -8,7 +8,10 @@ use crate::conversation::{Conversation, Ending, Phase};
 use crate::event::Event;
 use crate::state::State;
 use crate::transcript::{Author, Item, ItemKind};
-use types::ids::AgentId;
+use types::ids::{AgentId, CellTime};
+
+/// A reply counts as unread if the customer disconnects within this time after it.
+const READING_MS: u64 = 5_000;
 
 /// The facts that an event has besides those of its conversation.
 type Facts = Vec<(&'static str, String)>;
@@ -112,6 +115,63 @@ fn item_event(state: &State, item: &Item) -> Option<(&'static str, Facts)> {
         )),
         _ => None,
     }
+}
+
+/// Returns `message.unread` if `event` leaves a web or app customer without a stream and with a reply
+/// that they have not seen. It is reported once, until the customer returns or writes.
+pub(crate) fn unread_event(state: &State, event: &Event) -> Option<records::Event> {
+    let (id, added) = match event {
+        Event::ItemAdded { conversation, item } => (conversation, Some(item)),
+        Event::CustomerPresence {
+            conversation,
+            disconnect: Some(_),
+        } => (conversation, None),
+        _ => return None,
+    };
+    if !state.records.wants_message_events() {
+        return None;
+    }
+    let found = state.conversation(*id)?;
+    let sequence = match (added, found.is_customer_connected()) {
+        (None, true) => unread_reply(found, state.now())?.sequence,
+        (Some(item), false) if is_reply(item) => {
+            let left_at = found.disconnect.map_or(found.created_at, |gone| gone.at);
+            unread_reply(found, left_at)
+                .is_none()
+                .then_some(item.sequence)?
+        }
+        _ => return None,
+    };
+    let facts = conversation_facts(found).into_iter();
+    let data = facts.chain([("sequence", sequence.0.to_string())]);
+    let report = || {
+        build(
+            "message.unread",
+            id.to_string(),
+            None,
+            data,
+            found.synthetic,
+        )
+    };
+    found.channel.is_web_or_app().then(report)
+}
+
+fn is_reply(item: &Item) -> bool {
+    let author = item.message().map(|message| &message.author);
+    matches!(author, Some(Author::Agent(_) | Author::Supervisor(_)))
+}
+
+/// Returns the latest reply, unless the customer answered it or had time to read it before they left.
+fn unread_reply(found: &Conversation, left_at: CellTime) -> Option<Item> {
+    let items = (0..found.items.len()).rev();
+    let by_customer = |item: &Item| {
+        item.message()
+            .is_some_and(|it| it.author == Author::Customer)
+    };
+    items
+        .filter_map(|index| found.items.get(index))
+        .take_while(|item| item.at.0 + READING_MS >= left_at.0 && !by_customer(item))
+        .find(is_reply)
 }
 
 /// Reports the end of a conversation as the customer sees it, which is before any wrap-up.

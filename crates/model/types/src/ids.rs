@@ -208,6 +208,14 @@ name_id!(
     /// The name of a channel type, such as `web`, `app`, `email` or `voice`.
     ChannelId
 );
+
+impl ChannelId {
+    /// Returns true for the channels `web` and `app`, and for their variants, such as `web-sales`.
+    pub fn is_web_or_app(&self) -> bool {
+        matches!(self.as_str().split('-').next(), Some("web" | "app"))
+    }
+}
+
 name_id!(
     /// The name of a channel account: one mailbox, widget or messaging account that customers write
     /// to.

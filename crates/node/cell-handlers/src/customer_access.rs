@@ -17,11 +17,6 @@ use types::routing_config::RoutingConfig;
 
 use super::LeaderHandler;
 
-/// Returns true for the channels `web` and `app`, and for their variants, such as `web-sales`.
-fn admits_anonymous(channel: &str) -> bool {
-    matches!(channel.split('-').next(), Some("web" | "app"))
-}
-
 /// Refuses an anonymous visitor unless their account exists and is on a web or app channel.
 /// A cell without a routing configuration opens no conversation for anyone.
 pub(super) fn check_anonymous_open(
@@ -34,7 +29,7 @@ pub(super) fn check_anonymous_open(
     };
     let account = AccountId::new(visitor.account.as_str()).ok();
     match account.and_then(|account| config.channel_accounts.get(&account)) {
-        Some(account) if admits_anonymous(account.channel.as_str()) => Ok(()),
+        Some(account) if account.channel.is_web_or_app() => Ok(()),
         _ => Err(permission_denied(
             "an anonymous visitor needs a channel account whose channel is `web`, `app`, `web-NAME` or `app-NAME`",
         )),
@@ -94,10 +89,11 @@ fn allows(access: CustomerAccess<'_>, conversation: &Conversation) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use types::ids::ChannelId;
 
     #[test]
     fn only_web_and_app_channels_admit_anonymous_visitors() {
+        let admits_anonymous = |name: &str| ChannelId::new(name).unwrap().is_web_or_app();
         assert!(["web", "app", "web-demo"].into_iter().all(admits_anonymous));
         assert!(
             !["email", "webinar", "sms-web"]

@@ -11,9 +11,12 @@ use crate::v1;
 
 /// The event for every message. Cells append it only while a webhook asks for it by name.
 pub(crate) const MESSAGE_CREATED: &str = "message.created";
+/// The event for a reply that a customer has missed. Cells append it under the same condition.
+pub(crate) const MESSAGE_UNREAD: &str = "message.unread";
 /// The types that a filter can select.
 const TYPES: &[&str] = &[
     "agent.status_changed",
+    "callback.requested",
     "conversation.abandoned",
     "conversation.assigned",
     "conversation.closed",
@@ -23,6 +26,7 @@ const TYPES: &[&str] = &[
     "conversation.tagged",
     "conversation.transferred",
     MESSAGE_CREATED,
+    MESSAGE_UNREAD,
 ];
 const FILTERS_MAX: usize = 32;
 
@@ -43,10 +47,11 @@ pub(crate) fn validate_filters(filters: &[String]) -> Result<(), Refusal> {
     Err(field_invalid("event_types", problem))
 }
 
-/// Returns true if the filters select this type. No filters select all but [`MESSAGE_CREATED`].
+/// Returns true if the filters select this type. No filters select all but [`MESSAGE_CREATED`]
+/// and [`MESSAGE_UNREAD`].
 pub(crate) fn selects(filters: &[String], kind: &str) -> bool {
     match filters {
-        [] => kind != MESSAGE_CREATED,
+        [] => kind != MESSAGE_CREATED && kind != MESSAGE_UNREAD,
         filters => filters.iter().any(|filter| matches(filter, kind)),
     }
 }

@@ -11,7 +11,7 @@ use platform::Throttle;
 use proto_api::v1::Refusal;
 use service_kit::{Entity, FeedEvent, ServiceContext, Snapshot, Transaction, Worker, group_name};
 
-use crate::event::{self, MESSAGE_CREATED};
+use crate::event::{self, MESSAGE_CREATED, MESSAGE_UNREAD};
 use crate::metrics::Metrics;
 use crate::model::State;
 use crate::stored::{Delivery, Endpoint};
@@ -87,7 +87,10 @@ impl Worker for Dispatcher {
     fn wants_message_events(&self) -> bool {
         let endpoints = self.context.store.local_control().all::<Endpoint>();
         let mut endpoints = endpoints.unwrap_or_default().into_iter();
-        endpoints.any(|endpoint| event::selects(&endpoint.value.event_types, MESSAGE_CREATED))
+        endpoints.any(|endpoint| {
+            let selects = |kind| event::selects(&endpoint.value.event_types, kind);
+            selects(MESSAGE_CREATED) || selects(MESSAGE_UNREAD)
+        })
     }
 
     fn handle(

@@ -15,6 +15,7 @@ mod archive_lost;
 mod archive_repair;
 mod archiving;
 mod audit_log;
+mod callback_requests;
 mod control_lost;
 mod conversations;
 mod credentials;

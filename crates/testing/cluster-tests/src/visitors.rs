@@ -15,7 +15,7 @@ use crate::isolated_site::{formed, restart_nodes, send_expecting_spool};
 use crate::sites::site_state;
 
 /// Returns a client for a new anonymous visitor of the website.
-async fn visitor(env: &Env, addresses: &[String]) -> Client {
+pub(crate) async fn visitor(env: &Env, addresses: &[String]) -> Client {
     visitor_on(env, addresses, "web-us").await
 }
 

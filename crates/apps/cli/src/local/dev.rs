@@ -44,11 +44,17 @@ async fn run(
     (terminal, logs): (Terminal, LogHandles),
 ) -> Result<Exit, CliError> {
     let mut signals = ShutdownSignals::listen()?;
-    let configured = settings::from_environment(&["ANTIPHON_OIDC_", "ANTIPHON_WEBHOOKS_"])?;
+    let prefixes = [
+        "ANTIPHON_OIDC_",
+        "ANTIPHON_WEBHOOKS_",
+        "ANTIPHON_LISTEN_SIP",
+    ];
+    let configured = settings::from_environment(&prefixes)?;
     let options = DevOptions {
         oidc: configured.oidc,
         webhooks: configured.webhooks,
         port: args.port,
+        sip: configured.listen.sip,
         data: args.data.clone(),
         wan: args.wan,
         one_cell: args.one_cell,

@@ -118,6 +118,35 @@ fn feed_reports_a_conversation_without_text_and_survives_a_snapshot() {
 }
 
 #[test]
+fn unread_reply_is_reported_once_until_the_customer_returns_or_writes() {
+    let unread = |acd: &TestAcd| {
+        let kinds = feed(acd).into_iter();
+        kinds.filter(|it| it.starts_with("message.unread")).count()
+    };
+    let mut acd = TestAcd::new();
+    let subscription = create(Key::new(MESSAGE_EVENTS_KIND, "hooks"));
+    acd.apply(Command::Txn(Arc::new(subscription)));
+    acd.log_in("ana");
+    let id = acd.open_and_accept("zoe");
+    acd.connect_customer(id);
+    acd.agent_sends(id, "read");
+    acd.wait_ms(6_000);
+    acd.disconnect_customer(id, false);
+    assert_eq!(unread(&acd), 0);
+    acd.agent_sends(id, "missed");
+    acd.agent_sends(id, "missed too");
+    assert_eq!(unread(&acd), 1);
+    acd.customer_sends(id, "sent without a stream");
+    acd.agent_sends(id, "missed again");
+    assert_eq!(unread(&acd), 2);
+    acd.connect_customer(id);
+    acd.agent_sends(id, "sent while leaving");
+    acd.disconnect_customer(id, false);
+    acd.agent_sends(id, "already reported");
+    assert_eq!(unread(&acd), 3);
+}
+
+#[test]
 fn customer_who_leaves_the_queue_is_reported_as_abandoned() {
     let mut acd = TestAcd::new();
     let id = acd.open("zoe");

@@ -1,0 +1,186 @@
+//! The stored callback: its indexes, how it follows its conversation, and its retention and erasure.
+//!
+//! Invariant: a callback has index keys and a timer while its conversation is open, and an expiry
+//! afterward.
+
+use proto_api::v1::{ErrorReason, Refusal};
+use records::Record;
+use requests::validate;
+use serde_json::{Value, json};
+use service_kit::{
+    DataSubject, Entity, FeedEvent, PersonalData, ServiceContext, Snapshot, Stored, Timer,
+    Transaction, Worker,
+};
+
+use crate::stored::Callback;
+use crate::{conversation, has_ended, v1};
+
+const DAY_MS: u64 = 86_400_000;
+/// The prefix of the index keys that order the open callbacks by age.
+pub(crate) const OPEN_PREFIX: &str = "open/";
+
+/// Returns the index key of an account's open callbacks from anonymous visitors.
+pub(crate) fn account_key(account: &str) -> String {
+    format!("account/{account}")
+}
+
+/// Returns the index key of the open callbacks for which anonymous visitors typed this address.
+pub(crate) fn address_key(address: &str) -> String {
+    format!("address/{address}")
+}
+
+impl Entity for Callback {
+    const KIND: &'static str = "callback";
+
+    fn id(&self) -> String {
+        self.conversation_id.clone()
+    }
+
+    fn index_keys(&self) -> Vec<String> {
+        if self.expires_wall_ms != 0 {
+            return Vec::new();
+        }
+        let mut keys = vec![format!("{OPEN_PREFIX}{:013}", self.requested_wall_ms)];
+        if self.anonymous {
+            let addresses = [&self.phone, &self.email].into_iter();
+            let addresses = addresses.filter(|address| !address.is_empty());
+            keys.extend(addresses.map(|address| address_key(address)));
+            keys.push(account_key(&self.account));
+        }
+        keys
+    }
+
+    fn due_at_ms(&self) -> u64 {
+        self.check_wall_ms
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        self.expires_wall_ms
+    }
+}
+
+impl From<Callback> for v1::Callback {
+    fn from(stored: Callback) -> Self {
+        Self {
+            conversation_id: stored.conversation_id,
+            phone: stored.phone,
+            email: stored.email,
+            requested_wall_ms: stored.requested_wall_ms,
+            queue: stored.queue,
+            display_name: stored.display_name,
+        }
+    }
+}
+
+/// Updates and deletes the stored callbacks.
+pub(crate) struct Lifecycle(pub(crate) ServiceContext);
+
+impl Lifecycle {
+    /// Keeps a callback for as long as the archive keeps its conversation.
+    fn end(&self, callback: &mut Callback, ended_wall_ms: u64) {
+        let days = self.0.config.borrow().storage.archive_retention_days;
+        callback.check_wall_ms = 0;
+        callback.expires_wall_ms = ended_wall_ms + u64::from(days) * DAY_MS;
+    }
+
+    /// Returns a customer's callbacks, each with its cell.
+    async fn find(&self, subject: &DataSubject) -> Result<Vec<(u32, Callback)>, Refusal> {
+        let mut found = Vec::new();
+        for id in &subject.conversation_ids {
+            let cell = validate::conversation(id)?.cell.0;
+            let stored = self.0.store.get::<Callback>(cell, id).await?;
+            found.extend(stored.map(|stored| (cell, stored.value)));
+        }
+        Ok(found)
+    }
+}
+
+impl Worker for Lifecycle {
+    fn name(&self) -> &'static str {
+        "callbacks"
+    }
+
+    fn handle(
+        &self,
+        _group: u32,
+        records: &Snapshot,
+        entry: &FeedEvent,
+        writes: &mut Transaction,
+    ) -> Result<(), Refusal> {
+        let event = &entry.event;
+        let is_end = match event.kind.as_str() {
+            "conversation.closed" | "conversation.abandoned" => true,
+            "conversation.transferred" | "conversation.assigned" => false,
+            _ => return Ok(()),
+        };
+        let Some(read) = records.get::<Callback>(&event.subject)? else {
+            return Ok(());
+        };
+        let latest = writes.latest::<Callback>(records, &event.subject)?;
+        let mut callback = latest.unwrap_or_default();
+        let fact = |name: &str| event.data.iter().find(|fact| fact.0 == name);
+        if let Some((_, queue)) = fact("toQueue").or_else(|| fact("queue")) {
+            callback.queue.clone_from(queue);
+        }
+        if is_end {
+            self.end(&mut callback, entry.wall_ms);
+        }
+        writes.require_unchanged(&read).overwrite(&callback);
+        // A full store must not stall the worker, which only replaces records.
+        writes.use_reserve();
+        Ok(())
+    }
+}
+
+/// Catches an end that the worker did not see, because the conversation ended just before its
+/// callback was stored, or because the feed overran the worker.
+#[async_trait::async_trait]
+impl Timer for Lifecycle {
+    fn kind(&self) -> &'static str {
+        Callback::KIND
+    }
+
+    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
+        let read = Stored::<Callback>::decode(due)?;
+        let mut callback = read.value.clone();
+        let is_over = match conversation(&self.0, &callback.conversation_id).await {
+            Ok(found) => has_ended(&found),
+            Err(refused) if refused.reason() == ErrorReason::ConversationNotFound => true,
+            Err(refused) => return Err(refused),
+        };
+        let now_ms = self.0.env.clock.now_ms();
+        match is_over {
+            true => self.end(&mut callback, now_ms),
+            false => callback.check_wall_ms = now_ms + DAY_MS,
+        }
+        let mut writes = Transaction::default();
+        writes.update(&read, &callback).use_reserve();
+        self.0.store.commit(group, writes).await.map(drop)
+    }
+}
+
+#[async_trait::async_trait]
+impl PersonalData for Lifecycle {
+    async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
+        let export = |(_, callback): (u32, Callback)| {
+            let value = json!({
+                "conversationId": callback.conversation_id,
+                "phone": callback.phone,
+                "email": callback.email,
+                "displayName": callback.display_name,
+                "requestedWallMs": callback.requested_wall_ms,
+            });
+            (Callback::KIND, value)
+        };
+        Ok(self.find(subject).await?.into_iter().map(export).collect())
+    }
+
+    async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
+        for (cell, callback) in self.find(subject).await? {
+            let mut writes = Transaction::default();
+            writes.delete::<Callback>(&callback.conversation_id);
+            self.0.store.commit(cell, writes).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,332 @@
+//! Offers callbacks to customers, and accepts their requests.
+//!
+//! Invariant: every step of a request is idempotent, and the callback is stored last. A retry
+//! therefore either completes the earlier attempt or returns its response.
+
+use proto_api::v1::{
+    ConversationSummary, ErrorReason, GetTranscriptRequest, KeepWaitingRequest, OpenRequest,
+    Principal, Refusal, Role, SendRequest,
+};
+use proto_internal::raft::v1::ForwardCall;
+use requests::customer_access::CustomerAccess;
+use requests::errors::{exhausted, field_invalid, permission_denied, refusal};
+use requests::methods::Handlers;
+use requests::{limits, normalize, validate};
+use service_kit::{Address, Entity as _, Event, Scan, ServiceContext, Transaction, principal};
+
+use crate::lifecycle::{account_key, address_key};
+use crate::settings::{find_account, offer};
+use crate::stored::Callback;
+use crate::{conversation, has_ended, v1};
+
+/// Maximum number of open callbacks from an account's anonymous visitors, in one cell.
+pub(crate) const ANONYMOUS_PER_ACCOUNT_MAX: usize = 500;
+/// Maximum number of open callbacks from anonymous visitors to one address, in one cell.
+pub(crate) const ANONYMOUS_PER_ADDRESS_MAX: usize = 3;
+const EMAIL_BYTES_MAX: usize = 254;
+/// The delay before the first check that the conversation is still open.
+const FIRST_CHECK_MS: u64 = 60_000;
+
+pub(crate) fn declare(handlers: &mut Handlers<ServiceContext>) {
+    handlers.add::<v1::GetCallbackOfferRequest>(|context, request, call| {
+        Box::pin(get_offer(context, request, call))
+    });
+    handlers.add::<v1::RequestCallbackRequest>(|context, request, call| {
+        Box::pin(request_callback(context, request, call))
+    });
+}
+
+async fn get_offer(
+    context: &ServiceContext,
+    request: &v1::GetCallbackOfferRequest,
+    call: &ForwardCall,
+) -> Result<v1::GetCallbackOfferResponse, Refusal> {
+    let mut response = v1::GetCallbackOfferResponse::default();
+    let offer = if request.conversation_id.is_empty() {
+        let account = &principal(call)?.account;
+        let queue = find_account(context, account)?.queue;
+        offer(context, account, queue.as_str())?
+    } else {
+        let (cell, found) = owned(context, &request.conversation_id, call).await?;
+        let stored = context.store.get::<Callback>(cell, &found.conversation_id);
+        response.callback = stored.await?.map(|stored| v1::Callback {
+            queue: String::new(),
+            ..stored.value.into()
+        });
+        if has_ended(&found) {
+            return Ok(response);
+        }
+        response.suggested = found.callback_offered;
+        offer(context, &found.account, &found.queue)?
+    };
+    response.phone = offer.phone;
+    response.email = offer.email_account.is_some();
+    response.suggested |= offer.is_suggested;
+    response.suggested &= response.phone || response.email;
+    Ok(response)
+}
+
+/// Returns a conversation whose customer the caller may act for, and its cell.
+async fn owned(
+    context: &ServiceContext,
+    id: &str,
+    call: &ForwardCall,
+) -> Result<(u32, ConversationSummary), Refusal> {
+    let id = validate::conversation(id)?;
+    if let CustomerAccess::Only(_) = CustomerAccess::of(call.principal.as_deref())? {
+        let read = GetTranscriptRequest {
+            conversation_id: id.to_string(),
+            page_size: 1,
+            ..GetTranscriptRequest::default()
+        };
+        context.api.call_as_caller(&read, call).await?;
+    }
+    Ok((id.cell.0, conversation(context, &id.to_string()).await?))
+}
+
+async fn request_callback(
+    context: &ServiceContext,
+    request: &v1::RequestCallbackRequest,
+    call: &ForwardCall,
+) -> Result<v1::RequestCallbackResponse, Refusal> {
+    let attempt = Attempt {
+        context,
+        request: normalized(request)?,
+        call,
+        caller: principal(call)?,
+    };
+    let id = match request.conversation_id.is_empty() {
+        true => attempt.open().await?,
+        false => request.conversation_id.clone(),
+    };
+    let (cell, found) = owned(context, &id, call).await?;
+    let rule = || async {
+        attempt.keep_waiting(cell, &found).await?;
+        let response = v1::RequestCallbackResponse {
+            conversation_id: found.conversation_id.clone(),
+        };
+        Ok((attempt.writes(cell, &found).await?, response))
+    };
+    let target = (cell, request.request_id.as_str());
+    context.store.write(call, target, rule).await
+}
+
+/// Validates a request, and brings its addresses into the form in which they are compared.
+fn normalized(request: &v1::RequestCallbackRequest) -> Result<v1::RequestCallbackRequest, Refusal> {
+    validate::request_id(&request.request_id)?;
+    match request.conversation_id.is_empty() {
+        true => validate::text(&request.text)?,
+        false => validate::text_or_empty(&request.text)?,
+    }
+    let display_name = normalize::metadata(&request.display_name);
+    validate::max_bytes("display_name", &display_name, limits::SHORT_BYTES_MAX)?;
+    let phone = normalize::customer(&request.phone);
+    let email = normalize::customer(&request.email);
+    if phone.is_empty() == email.is_empty() {
+        return Err(field_invalid("phone", "or email must be set, but not both"));
+    }
+    if !phone.is_empty() && !is_phone(&phone) {
+        let problem = "must be in international format, such as +49 69 1234567";
+        return Err(field_invalid("phone", problem));
+    }
+    if !email.is_empty() && !is_email(&email) {
+        return Err(field_invalid("email", "is not an email address"));
+    }
+    Ok(v1::RequestCallbackRequest {
+        phone,
+        email,
+        display_name,
+        ..request.clone()
+    })
+}
+
+/// Returns true for a number in the format of ITU-T E.164.
+fn is_phone(text: &str) -> bool {
+    let digits = text.strip_prefix('+').unwrap_or_default();
+    (7..=15).contains(&digits.len())
+        && !digits.starts_with('0')
+        && digits.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Returns true for a single address without a display name, quotes or comments.
+fn is_email(text: &str) -> bool {
+    let is_special =
+        |it: char| it.is_whitespace() || it.is_control() || "@<>()[],;:\\\"".contains(it);
+    let is_part = |part: &str| !part.contains(is_special) && !part.split('.').any(str::is_empty);
+    let is_address = |(local, domain)| is_part(local) && is_part(domain) && domain.contains('.');
+    text.len() <= EMAIL_BYTES_MAX && text.split_once('@').is_some_and(is_address)
+}
+
+/// One call of `RequestCallback`.
+struct Attempt<'a> {
+    context: &'a ServiceContext,
+    request: v1::RequestCallbackRequest,
+    call: &'a ForwardCall,
+    caller: &'a Principal,
+}
+
+impl Attempt<'_> {
+    fn is_anonymous(&self) -> bool {
+        self.caller.role() == Role::Customer && !self.caller.verified
+    }
+
+    /// Opens a conversation with the customer's message. Only the system may open one outside opening
+    /// hours, so the restrictions on a visitor's own `Open` are applied here.
+    async fn open(&self) -> Result<String, Refusal> {
+        let (context, request) = (self.context, &self.request);
+        let open = normalize::open(OpenRequest {
+            request_id: request.request_id.clone(),
+            account: request.account.clone(),
+            customer: request.customer.clone(),
+            display_name: request.display_name.clone(),
+            language: request.language.clone(),
+            text: request.text.clone(),
+            ..OpenRequest::default()
+        });
+        let mut open = CustomerAccess::of(Some(self.caller))?.bind_open(open)?;
+        open.asynchronous = true;
+        validate::open(&open)?;
+        let account = find_account(context, &open.account)?;
+        if self.is_anonymous() && !account.channel.is_web_or_app() {
+            let message = "an anonymous visitor needs a channel account on a web or app channel";
+            return Err(permission_denied(message));
+        }
+        let cell = (context.cluster).cell_for_customer(&open.account, &open.customer)?;
+        self.admit(cell, &open.account, &open.customer, account.queue.as_str())
+            .await?;
+        Ok(context.api.call_as_system(&open).await?.conversation_id)
+    }
+
+    /// Checks that the account offers what the customer asks for, and that an anonymous visitor is
+    /// within the limits. Concurrent requests can exceed a limit by their own number.
+    async fn admit(
+        &self,
+        cell: u32,
+        account: &str,
+        customer: &str,
+        queue: &str,
+    ) -> Result<(), Refusal> {
+        let offer = offer(self.context, account, queue)?;
+        let (is_offered, address, what) = match &self.request {
+            it if it.email.is_empty() => (offer.phone, &it.phone, "phone callbacks"),
+            it => (offer.email_account.is_some(), &it.email, "replies by email"),
+        };
+        if !is_offered {
+            let message = format!("the channel account {account} does not offer {what}");
+            return Err(refusal(ErrorReason::NotAllowed, message));
+        }
+        if !self.is_anonymous() {
+            return Ok(());
+        }
+        for (key, limit) in [
+            (address_key(address), ANONYMOUS_PER_ADDRESS_MAX),
+            (account_key(account), ANONYMOUS_PER_ACCOUNT_MAX),
+        ] {
+            let scan = Scan::index_key(Callback::KIND, &key);
+            let open = self.context.store.scan::<Callback>(cell, scan).await?.items;
+            let others = open.iter().filter(|it| it.value.customer != customer);
+            if others.count() >= limit {
+                return Err(exhausted("open callbacks", limit));
+            }
+        }
+        Ok(())
+    }
+
+    /// Keeps the conversation in its queue, with the customer's message and address.
+    async fn keep_waiting(&self, cell: u32, found: &ConversationSummary) -> Result<(), Refusal> {
+        let (context, request, id) = (self.context, &self.request, &found.conversation_id);
+        if has_ended(found) {
+            let message = "the conversation has ended; request a callback without its ID";
+            return Err(refusal(ErrorReason::ConversationClosed, message));
+        }
+        // A request that has opened a conversation was admitted then, and has delivered its text.
+        let has_opened = request.conversation_id.is_empty();
+        if !has_opened {
+            self.admit(cell, &found.account, &found.customer, &found.queue)
+                .await?;
+        }
+        if !found.asynchronous {
+            let keep = KeepWaitingRequest {
+                conversation_id: id.clone(),
+                request_id: context.env.random.uuid(),
+            };
+            context.api.call_as_system(&keep).await?;
+        }
+        if !has_opened && !request.text.is_empty() {
+            let send = SendRequest {
+                conversation_id: id.clone(),
+                request_id: request.request_id.clone(),
+                text: request.text.clone(),
+                ..SendRequest::default()
+            };
+            context.api.call_as_caller(&send, self.call).await?;
+        }
+        if !request.email.is_empty() {
+            let account = offer(context, &found.account, &found.queue)?.email_account;
+            let to = Address {
+                account: account.unwrap_or_default(),
+                customer: request.email.clone(),
+            };
+            context.links.channels.get()?.reply_at(id, &to).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the writes that store the callback and report it.
+    async fn writes(&self, cell: u32, found: &ConversationSummary) -> Result<Transaction, Refusal> {
+        let (request, id) = (&self.request, &found.conversation_id);
+        let now_ms = self.context.env.clock.now_ms();
+        let read = self.context.store.get::<Callback>(cell, id).await?;
+        let earlier = read.as_ref().map(|it| it.value.clone()).unwrap_or_default();
+        let or = |given: &str, other: &str| if given.is_empty() { other } else { given }.to_owned();
+        let verified_name = match self.caller.verified {
+            true => self.caller.display_name.as_str(),
+            false => "",
+        };
+        let known_name = or(&earlier.display_name, &found.customer_display_name);
+        let callback = Callback {
+            conversation_id: id.clone(),
+            account: found.account.clone(),
+            customer: found.customer.clone(),
+            phone: or(&request.phone, &earlier.phone),
+            email: or(&request.email, &earlier.email),
+            display_name: or(verified_name, &or(&request.display_name, &known_name)),
+            queue: found.queue.clone(),
+            site: found.site.clone(),
+            anonymous: self.is_anonymous() || earlier.anonymous,
+            requested_wall_ms: (read.as_ref()).map_or(now_ms, |it| it.value.requested_wall_ms),
+            check_wall_ms: now_ms + FIRST_CHECK_MS,
+            expires_wall_ms: 0,
+        };
+        let mut writes = Transaction::default();
+        writes.create_or_update(read.as_ref(), &callback);
+        if (&callback.phone, &callback.email) != (&earlier.phone, &earlier.email) {
+            writes.event(self.event(found));
+        }
+        Ok(writes)
+    }
+
+    /// Returns the event for the feed, which contains neither the address nor the customer's ID.
+    fn event(&self, found: &ConversationSummary) -> Event {
+        let method = match self.request.email.is_empty() {
+            true => "phone",
+            false => "email",
+        };
+        let data = [
+            ("queue", found.queue.as_str()),
+            ("account", found.account.as_str()),
+            ("method", method),
+        ];
+        let synthetic = found.synthetic.then_some(("synthetic", "true"));
+        let data = data.into_iter().chain(synthetic);
+        Event {
+            kind: "callback.requested".to_owned(),
+            subject: found.conversation_id.clone(),
+            principal: match self.caller.role() {
+                Role::Customer => "customer".to_owned(),
+                _ => self.caller.label(),
+            },
+            data: Vec::from_iter(data.map(|(name, value)| (name.to_owned(), value.to_owned()))),
+        }
+    }
+}

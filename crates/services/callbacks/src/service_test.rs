@@ -1,0 +1,334 @@
+//! Tests for `CallbackService`, with a fake engine.
+
+use std::future::ready;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use platform::memory::ManualClock;
+use proto_api::rpc::{Rpc, decode_response};
+use proto_api::v1::{self as api, ErrorReason, Principal, Refusal, Role};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{quorum_lost, refusal};
+use requests::methods::Handlers;
+use service_kit::testing::{self, FixedCluster, MemoryStore};
+use service_kit::{
+    Address, ChannelInfo, Channels, DataSubject, Dispatcher, Event, Incidents, Registry, Runner,
+    ServiceContext,
+};
+
+use crate::request::ANONYMOUS_PER_ADDRESS_MAX;
+use crate::{handlers, register, v1};
+
+const ACCOUNT: &str = "web-de";
+
+/// The engine and the other services.
+#[derive(Default)]
+struct World {
+    conversations: Mutex<Vec<api::ConversationSummary>>,
+    reply_addresses: Mutex<Vec<String>>,
+    is_mail_down: AtomicBool,
+    has_incident: AtomicBool,
+}
+
+impl World {
+    fn open(&self, request: &api::OpenRequest) -> api::OpenResponse {
+        let mut all = self.conversations.lock();
+        let known = all.iter().position(|it| it.customer == request.customer);
+        let conversation_id = format!("c1-{}", known.unwrap_or(all.len()) + 1);
+        all.extend(known.is_none().then(|| api::ConversationSummary {
+            conversation_id: conversation_id.clone(),
+            account: request.account.clone(),
+            customer: request.customer.clone(),
+            queue: "account-de".to_owned(),
+            asynchronous: request.asynchronous,
+            ..Default::default()
+        }));
+        api::OpenResponse {
+            conversation_id,
+            ..Default::default()
+        }
+    }
+
+    /// Runs `action` on a conversation, unless the caller is another customer.
+    fn with<R>(
+        &self,
+        id: &str,
+        call: &ForwardCall,
+        action: impl FnOnce(&mut api::ConversationSummary) -> R,
+    ) -> Result<R, Refusal> {
+        let (mut all, caller) = (self.conversations.lock(), service_kit::principal(call)?);
+        let found = all.iter_mut().find(|it| it.conversation_id == id);
+        let found = found.filter(|it| caller.role() == Role::Admin || caller.name == it.customer);
+        (found.map(action)).ok_or_else(|| refusal(ErrorReason::ConversationNotFound, "not found"))
+    }
+}
+
+fn engine(handlers: &mut Handlers<Arc<World>>) {
+    handlers.add::<api::OpenRequest>(|world, request, _| Box::pin(ready(Ok(world.open(request)))));
+    handlers.add::<api::GetTranscriptRequest>(|world, request, call| {
+        Box::pin(ready(
+            world.with(&request.conversation_id, call, |_| Default::default()),
+        ))
+    });
+    handlers.add::<api::GetConversationRequest>(|world, request, call| {
+        let read = |it: &mut api::ConversationSummary| api::GetConversationResponse {
+            conversation: Some(it.clone()),
+            ..Default::default()
+        };
+        Box::pin(ready(world.with(&request.conversation_id, call, read)))
+    });
+    handlers.add::<api::KeepWaitingRequest>(|world, request, call| {
+        let kept = world.with(&request.conversation_id, call, |it| it.asynchronous = true);
+        Box::pin(ready(kept.map(|()| Default::default())))
+    });
+    handlers.add::<api::SendRequest>(|world, request, call| {
+        let sent = world.with(&request.conversation_id, call, |it| it.last_sequence += 1);
+        Box::pin(ready(sent.map(|()| Default::default())))
+    });
+}
+
+impl Incidents for World {
+    fn offers_callback(&self, _: &str, _: &str) -> bool {
+        self.has_incident.load(Relaxed)
+    }
+
+    fn announcement_uri(&self, _: &str) -> Option<String> {
+        None
+    }
+}
+
+#[async_trait::async_trait]
+impl Channels for World {
+    fn info(&self, _: &str) -> Option<ChannelInfo> {
+        Some(ChannelInfo::default())
+    }
+
+    async fn send(&self, _: &Address, _: &str, _: &str) -> Result<(), Refusal> {
+        Ok(())
+    }
+
+    async fn reply_at(&self, _: &str, to: &Address) -> Result<(), Refusal> {
+        if self.is_mail_down.load(Relaxed) {
+            return Err(quorum_lost());
+        }
+        self.reply_addresses.lock().push(to.customer.clone());
+        Ok(())
+    }
+}
+
+struct Fixture {
+    context: ServiceContext,
+    world: Arc<World>,
+    memory: Arc<MemoryStore>,
+    clock: Arc<ManualClock>,
+    _running: (Arc<dyn Dispatcher>, Arc<Runner>),
+}
+
+fn visitor(name: &str) -> Principal {
+    Principal {
+        role: Role::Customer.into(),
+        name: name.to_owned(),
+        account: ACCOUNT.to_owned(),
+        ..Principal::default()
+    }
+}
+
+fn staff(role: Role) -> Principal {
+    Principal {
+        role: role.into(),
+        ..Principal::default()
+    }
+}
+
+fn call_me(conversation_id: &str) -> v1::RequestCallbackRequest {
+    v1::RequestCallbackRequest {
+        request_id: "request".to_owned(),
+        conversation_id: conversation_id.to_owned(),
+        phone: "+49 69 1234567".to_owned(),
+        text: "Please call".to_owned(),
+        ..Default::default()
+    }
+}
+
+impl Fixture {
+    /// Starts the service during an incident, so that phone callbacks are offered.
+    fn new() -> Self {
+        let (mut env, clock) = (platform::memory::env(1), Arc::new(ManualClock::default()));
+        env.clock = clock.clone();
+        let (mut context, memory) = testing::context(env, config::Config::default());
+        let config = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+        context.cluster = Arc::new(FixedCluster(Some(Arc::new(config))));
+        let world = Arc::new(World::default());
+        world.has_incident.store(true, Relaxed);
+        (context.links.incidents).set(&(world.clone() as Arc<dyn Incidents>));
+        (context.links.channels).set(&(world.clone() as Arc<dyn Channels>));
+        let engine = testing::serve_api(&context, Handlers::new(&[engine]), world.clone());
+        let mut registry = Registry::default();
+        register(&context, &mut registry);
+        let runner = Runner::start(&context, registry.workers, registry.timers);
+        Self {
+            context,
+            world,
+            memory,
+            clock,
+            _running: (engine, runner),
+        }
+    }
+
+    async fn call<R: Rpc>(&self, by: Principal, request: &R) -> Result<R::Response, ErrorReason> {
+        let call = ForwardCall {
+            principal: Some(Box::new(by)),
+            ..ForwardCall::new(request)
+        };
+        decode_response(handlers().call(&self.context, &call).await).map_err(|it| it.reason())
+    }
+
+    async fn listed(&self, by: Principal) -> Vec<v1::Callback> {
+        let listed = self.call(by, &v1::ListCallbacksRequest {}).await;
+        listed.unwrap().callbacks
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_its_customer_turns_a_waiting_conversation_into_a_callback() {
+    let fixture = Fixture::new();
+    fixture.world.open(&api::OpenRequest {
+        account: ACCOUNT.to_owned(),
+        customer: "ann".to_owned(),
+        ..Default::default()
+    });
+    let foreign = fixture.call(visitor("bob"), &call_me("c1-1")).await;
+    assert_eq!(foreign, Err(ErrorReason::ConversationNotFound));
+    for _ in 0..2 {
+        fixture
+            .call(visitor("ann"), &call_me("c1-1"))
+            .await
+            .unwrap();
+    }
+    let found = fixture.world.conversations.lock()[0].clone();
+    assert_eq!((found.asynchronous, found.last_sequence), (true, 1));
+    assert_eq!(
+        fixture.listed(staff(Role::Admin)).await[0].phone,
+        "+49691234567"
+    );
+    let limited = Principal {
+        queues: vec!["other".to_owned()],
+        ..staff(Role::Supervisor)
+    };
+    assert_eq!(fixture.listed(limited).await, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn incident_offers_calls_that_the_settings_do_not() {
+    let fixture = Fixture::new();
+    let ask = v1::GetCallbackOfferRequest::default();
+    for has_incident in [true, false] {
+        fixture.world.has_incident.store(has_incident, Relaxed);
+        let offer = fixture.call(visitor("ann"), &ask).await.unwrap();
+        assert_eq!(
+            [offer.phone, offer.suggested, offer.email],
+            [has_incident, has_incident, false]
+        );
+    }
+    let refused = fixture.call(visitor("ann"), &call_me("")).await;
+    assert_eq!(refused, Err(ErrorReason::NotAllowed));
+    assert!(fixture.world.conversations.lock().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn retry_completes_a_left_message() {
+    let fixture = Fixture::new();
+    let set = v1::SetCallbackSettingsRequest {
+        request_id: "set".to_owned(),
+        account: ACCOUNT.to_owned(),
+        settings: Some(v1::CallbackSettings {
+            phone: false,
+            email_account: ACCOUNT.to_owned(),
+        }),
+        revision: 0,
+    };
+    fixture.call(staff(Role::Admin), &set).await.unwrap();
+    let mut request = call_me("");
+    (request.phone, request.email) = (String::new(), "Ann@Example.com".to_owned());
+    fixture.world.is_mail_down.store(true, Relaxed);
+    fixture.call(visitor("ann"), &request).await.unwrap_err();
+    fixture.world.is_mail_down.store(false, Relaxed);
+    fixture.call(visitor("ann"), &request).await.unwrap();
+    assert_eq!(*fixture.world.reply_addresses.lock(), ["ann@example.com"]);
+    assert_eq!(fixture.listed(staff(Role::Admin)).await.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn bad_requests_open_nothing() {
+    let fixture = Fixture::new();
+    type Breakage = fn(&mut v1::RequestCallbackRequest, &mut Principal);
+    let breakages: [(Breakage, _); 5] = [
+        (
+            |it, _| it.phone = "069 123".into(),
+            ErrorReason::FieldInvalid,
+        ),
+        (
+            |it, _| it.email = "a@b.de".into(),
+            ErrorReason::FieldInvalid,
+        ),
+        (|it, _| it.text.clear(), ErrorReason::MessageEmpty),
+        (
+            |it, _| it.customer = "bob".into(),
+            ErrorReason::PermissionDenied,
+        ),
+        (
+            |_, by| by.account = "mail-de".into(),
+            ErrorReason::PermissionDenied,
+        ),
+    ];
+    for (breakage, reason) in breakages {
+        let (mut request, mut by) = (call_me(""), visitor("ann"));
+        breakage(&mut request, &mut by);
+        assert_eq!(fixture.call(by, &request).await, Err(reason));
+    }
+    assert!(fixture.world.conversations.lock().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn anonymous_callbacks_to_one_number_are_limited_until_one_ends() {
+    let fixture = Fixture::new();
+    for index in 0..ANONYMOUS_PER_ADDRESS_MAX {
+        let by = visitor(&format!("v{index}"));
+        fixture.call(by, &call_me("")).await.unwrap();
+    }
+    let refused = fixture.call(visitor("ann"), &call_me("")).await;
+    assert_eq!(refused, Err(ErrorReason::ResourceExhausted));
+    let closed = Event {
+        kind: "conversation.closed".to_owned(),
+        subject: "c1-1".to_owned(),
+        ..Event::default()
+    };
+    fixture.memory.groups[1].append_event(closed, fixture.context.env.clock.now_ms());
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    fixture.call(visitor("ann"), &call_me("")).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn timer_notices_a_missed_end_and_erasure_deletes_the_callback() {
+    let fixture = Fixture::new();
+    fixture.call(visitor("ann"), &call_me("")).await.unwrap();
+    fixture.world.conversations.lock()[0].set_state(api::ConversationState::Closed);
+    fixture.clock.advance_ms(61_000);
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    assert_eq!(fixture.listed(staff(Role::Admin)).await, []);
+    let service = fixture.context.links.personal_data.lock()[0]
+        .upgrade()
+        .unwrap();
+    let subject = DataSubject {
+        conversation_ids: vec!["c1-1".to_owned()],
+        ..DataSubject::default()
+    };
+    assert_eq!(
+        service.export(&subject).await.unwrap()[0].1["phone"],
+        "+49691234567"
+    );
+    service.erase(&subject).await.unwrap();
+    assert_eq!(service.export(&subject).await.unwrap(), []);
+}

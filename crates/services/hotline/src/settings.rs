@@ -1,0 +1,204 @@
+//! Lists, validates and stores the hotlines.
+
+use prost::Message as _;
+use proto_api::v1::{ErrorReason, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{
+    RefusalExt as _, already_exists, field_invalid, internal, no_routing_config, not_found, refusal,
+};
+use requests::methods::Handlers;
+use requests::validate;
+use service_kit::{CONTROL_GROUP, Entity, Order, Scan, Store, Stored, Transaction, principal};
+use types::ids::{AccountId, QueueId, SiteId};
+use types::routing_config::RoutingConfig;
+
+use crate::plan::parse_source;
+use crate::redirector::announcement_uri;
+use crate::stored::Hotline;
+use crate::{Hotlines, sip, v1};
+
+/// Maximum number of hotlines. With the other limits, they fit in one page of a scan.
+const HOTLINES_MAX: usize = 64;
+const NUMBER_BYTES_MAX: usize = 64;
+const SOURCES_MAX: usize = 64;
+const TARGETS_MAX: usize = 16;
+const WEIGHT_MAX: u32 = 1_000;
+
+impl Entity for Hotline {
+    const KIND: &'static str = "hotline";
+
+    fn id(&self) -> String {
+        self.account.clone()
+    }
+
+    fn unique_keys(&self) -> Vec<String> {
+        vec![self.number.clone()]
+    }
+}
+
+impl Hotline {
+    pub(crate) fn decode_settings(&self) -> Result<v1::HotlineSettings, Refusal> {
+        v1::HotlineSettings::decode(&*self.settings)
+            .map_err(|_| internal("a stored hotline is corrupt"))
+    }
+}
+
+pub(crate) fn declare(handlers: &mut Handlers<Hotlines>) {
+    handlers.add::<v1::ListHotlinesRequest>(|service, _, call| Box::pin(list(service, call)));
+    handlers.add::<v1::SetHotlineRequest>(|service, request, call| {
+        Box::pin(set(service, request, call))
+    });
+    handlers.add::<v1::DeleteHotlineRequest>(|service, request, call| {
+        Box::pin(delete(&service.context.store, request, call))
+    });
+}
+
+async fn read_all(store: &Store) -> Result<Vec<Stored<Hotline>>, Refusal> {
+    let scan = Scan::prefix(Hotline::KIND, Order::Id, "");
+    Ok(store.scan(CONTROL_GROUP, scan).await?.items)
+}
+
+async fn list(service: &Hotlines, call: &ForwardCall) -> Result<v1::ListHotlinesResponse, Refusal> {
+    let (caller, store) = (principal(call)?, &service.context.store);
+    // Operators need the state of the PBXs most during an outage.
+    let stored = read_all(store).await;
+    let mut hotlines = Vec::new();
+    for stored in stored.or_else(|_| store.local_control().all())? {
+        let (mut settings, account) = (stored.value.decode_settings()?, stored.value.account);
+        let allows = |limit: &[String], name: &String| limit.is_empty() || limit.contains(name);
+        settings.targets.retain(|target| {
+            allows(&caller.sites, &target.site)
+                && (target.queue.is_empty() || allows(&caller.queues, &target.queue))
+        });
+        if settings.targets.is_empty() {
+            continue;
+        }
+        let mut targets = service.redirector.lock().states(&account, &settings);
+        for target in &mut targets {
+            target.responding &= service.address.is_some();
+        }
+        hotlines.push(v1::Hotline {
+            announcement_uri: announcement_uri(&service.context, &account).unwrap_or_default(),
+            account,
+            settings: Some(settings),
+            targets,
+            revision: stored.revision,
+        });
+    }
+    Ok(v1::ListHotlinesResponse {
+        hotlines,
+        sip_address: service.address.map(|it| it.to_string()).unwrap_or_default(),
+    })
+}
+
+async fn set(
+    service: &Hotlines,
+    request: &v1::SetHotlineRequest,
+    call: &ForwardCall,
+) -> Result<v1::SetHotlineResponse, Refusal> {
+    let (account, store) = (&request.account, &service.context.store);
+    validate::name("account", account)?;
+    let settings = request.settings.as_ref();
+    let settings = settings.ok_or_else(|| field_invalid("settings", "is required"))?;
+    check(settings)?;
+    let hotline = Hotline {
+        account: account.clone(),
+        number: settings.number.clone(),
+        settings: settings.encode_to_vec().into(),
+    };
+    let rule = || async {
+        let config = service.context.cluster.routing_config();
+        check_names(&*config.ok_or_else(no_routing_config)?, account, settings)?;
+        let stored = read_all(store).await?.into_iter();
+        let (own, others): (Vec<_>, Vec<_>) = stored.partition(|it| it.value.account == *account);
+        if own.first().map_or(0, |own| own.revision) != request.revision {
+            let message = "the hotline has changed; read it and try again";
+            return Err(refusal(ErrorReason::Conflict, message));
+        }
+        if others.iter().any(|it| it.value.number == hotline.number) {
+            return Err(already_exists("hotline", &hotline.number));
+        }
+        if own.is_empty() && others.len() >= HOTLINES_MAX {
+            let message = format!("a cluster can have {HOTLINES_MAX} hotlines; delete one first");
+            return Err(refusal(ErrorReason::NotAllowed, message));
+        }
+        let mut writes = Transaction::default();
+        writes.create_or_update(own.first(), &hotline);
+        Ok((writes, v1::SetHotlineResponse {}))
+    };
+    let target = (CONTROL_GROUP, request.request_id.as_str());
+    store.write(call, target, rule).await
+}
+
+async fn delete(
+    store: &Store,
+    request: &v1::DeleteHotlineRequest,
+    call: &ForwardCall,
+) -> Result<v1::DeleteHotlineResponse, Refusal> {
+    let account = &request.account;
+    validate::name("account", account)?;
+    let rule = || async {
+        let found = store.get::<Hotline>(CONTROL_GROUP, account).await?;
+        let found = found.ok_or_else(|| not_found(Hotline::KIND, account))?;
+        let mut writes = Transaction::default();
+        writes.require_unchanged(&found).delete::<Hotline>(account);
+        Ok((writes, v1::DeleteHotlineResponse {}))
+    };
+    let target = (CONTROL_GROUP, request.request_id.as_str());
+    store.write(call, target, rule).await
+}
+
+fn check(settings: &v1::HotlineSettings) -> Result<(), Refusal> {
+    let (number, sources, targets) = (&settings.number, &settings.sources, &settings.targets);
+    let is_number_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"+-._*".contains(&byte);
+    if !(1..=NUMBER_BYTES_MAX).contains(&number.len()) || !number.bytes().all(is_number_byte) {
+        let problem = format!("must be 1 to {NUMBER_BYTES_MAX} digits, letters or +-._*");
+        return Err(field_invalid("settings.number", problem));
+    }
+    let are_sources = sources.iter().all(|it| parse_source(it).is_some());
+    if !(1..=SOURCES_MAX).contains(&sources.len()) || !are_sources {
+        let problem = format!("must be 1 to {SOURCES_MAX} IP addresses or CIDR ranges");
+        return Err(field_invalid("settings.sources", problem));
+    }
+    if !(1..=TARGETS_MAX).contains(&targets.len()) {
+        let problem = format!("must have 1 to {TARGETS_MAX} entries");
+        return Err(field_invalid("settings.targets", problem));
+    }
+    for (index, target) in targets.iter().enumerate() {
+        if sip::pbx_address(&target.uri).is_none() {
+            let problem = "must be a SIP URI with an IP address, such as sip:support@10.1.0.5:5060";
+            return Err(field_invalid("settings.targets.uri", problem));
+        }
+        if targets[..index].iter().any(|other| other.uri == target.uri) {
+            return Err(field_invalid("settings.targets.uri", "is listed twice"));
+        }
+        if !(1..=WEIGHT_MAX).contains(&target.weight) {
+            let problem = format!("must be between 1 and {WEIGHT_MAX}");
+            return Err(field_invalid("settings.targets.weight", problem));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that the account, the sites and the queues exist.
+fn check_names(
+    config: &RoutingConfig,
+    account: &str,
+    settings: &v1::HotlineSettings,
+) -> Result<(), Refusal> {
+    let problem = "is not in the routing configuration";
+    if !AccountId::new(account).is_ok_and(|id| config.channel_accounts.contains_key(&id)) {
+        let message = format!("the channel account {account} {problem}");
+        return Err(refusal(ErrorReason::AccountNotFound, message).with("account", account));
+    }
+    for target in &settings.targets {
+        if !SiteId::new(target.site.as_str()).is_ok_and(|id| config.sites.contains_key(&id)) {
+            return Err(field_invalid("settings.targets.site", problem));
+        }
+        let queue = QueueId::new(target.queue.as_str());
+        if !target.queue.is_empty() && !queue.is_ok_and(|id| config.queues.contains_key(&id)) {
+            return Err(field_invalid("settings.targets.queue", problem));
+        }
+    }
+    Ok(())
+}
