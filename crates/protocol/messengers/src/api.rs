@@ -131,7 +131,7 @@ impl Api {
             let response = request.send().await.map_err(unreachable)?;
             match response.status().as_u16() {
                 200 => {
-                    let too_large = || refused(format!("the file exceeds {bytes_max} bytes"));
+                    let too_large = || oversized_file(bytes_max);
                     return read(response, bytes_max).await?.ok_or_else(too_large);
                 }
                 301..=303 | 307 | 308 => {
@@ -196,7 +196,7 @@ impl Reply {
     pub(crate) fn unexpected(&self) -> ProviderError {
         match self.status {
             429 => self.delay(),
-            200..=299 => unavailable("the provider's response is malformed"),
+            200..=299 => malformed(),
             401 => unavailable("the provider refused the credentials (HTTP status 401)"),
             status => unavailable(format!("the provider responded with HTTP status {status}")),
         }
@@ -228,6 +228,14 @@ pub(crate) fn refused(reason: impl Into<String>) -> ProviderError {
     ProviderError::Refused(reason.into())
 }
 
+pub(crate) fn malformed() -> ProviderError {
+    unavailable("the provider's response is malformed")
+}
+
+pub(crate) fn oversized_file(bytes_max: usize) -> ProviderError {
+    refused(format!("the file exceeds {bytes_max} bytes"))
+}
+
 pub(crate) fn missing_file() -> ProviderError {
     refused("the provider no longer has the file")
 }
@@ -241,6 +249,14 @@ pub(crate) fn as_outage(error: ProviderError) -> ProviderError {
     match error {
         ProviderError::Refused(reason) => ProviderError::Unavailable(reason),
         other => other,
+    }
+}
+
+/// Returns a message's file, if the message consists of nothing else.
+pub(crate) fn lone_file(message: &OutboundMessage) -> Option<&OutboundFile> {
+    match message.files.as_slice() {
+        [file] if message.text.is_empty() => Some(file),
+        _ => None,
     }
 }
 

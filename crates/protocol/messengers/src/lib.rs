@@ -9,7 +9,30 @@
 mod api;
 mod custom;
 mod inbound;
+mod signature;
 mod telegram;
+mod twilio;
+mod wechat;
+mod weibo;
+mod whatsapp;
+mod xml;
+
+#[cfg(test)]
+mod api_test;
+#[cfg(test)]
+mod custom_test;
+#[cfg(test)]
+mod telegram_test;
+#[cfg(test)]
+mod testing;
+#[cfg(test)]
+mod twilio_test;
+#[cfg(test)]
+mod wechat_test;
+#[cfg(test)]
+mod weibo_test;
+#[cfg(test)]
+mod whatsapp_test;
 
 use std::sync::Arc;
 
@@ -23,6 +46,10 @@ pub fn factories() -> Vec<Arc<dyn AdapterFactory>> {
     vec![
         factory(&custom::SPEC, custom::create),
         factory(&telegram::SPEC, telegram::create),
+        factory(&twilio::SPEC, twilio::create),
+        factory(&wechat::SPEC, wechat::create),
+        factory(&weibo::SPEC, weibo::create),
+        factory(&whatsapp::SPEC, whatsapp::create),
     ]
 }
 

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use adapters::{
-    Adapter, AdapterSpec, Capabilities, Event, InboundFile, InboundMessage, OptionSpec, Options,
-    OutboundFile, OutboundMessage, Polled, ProviderError,
+    Adapter, AdapterSpec, Capabilities, Event, InboundFile, InboundMessage, OptionError,
+    OptionSpec, Options, OutboundFile, OutboundMessage, Polled, ProviderError,
 };
 use bytes::Bytes;
 use reqwest::RequestBuilder;
@@ -60,7 +60,7 @@ pub(crate) fn create(api: Api, options: &Options) -> Created {
     let token = api::path_option(options, "bot_token")?;
     let problem = "must have the form `BOT_ID:SECRET`";
     let bot_id = token.split_once(':').map(|(id, _)| id.to_owned());
-    let bot_id = bot_id.ok_or_else(|| adapters::OptionError::new("bot_token", problem))?;
+    let bot_id = bot_id.ok_or_else(|| OptionError::new("bot_token", problem))?;
     Ok(Arc::new(Telegram { api, token, bot_id }))
 }
 
@@ -155,11 +155,10 @@ impl Adapter for Telegram {
         }));
         let started = Instant::now();
         let result = self.call(request).await.map_err(as_outage)?;
-        let malformed = || unavailable("Telegram's list of updates is malformed");
-        let updates = result.as_array().ok_or_else(malformed)?;
+        let updates = result.as_array().ok_or_else(api::malformed)?;
         match updates.last() {
             Some(last) => {
-                let id = last["update_id"].as_u64().ok_or_else(malformed)?;
+                let id = last["update_id"].as_u64().ok_or_else(api::malformed)?;
                 offset = id.saturating_add(1);
             }
             None => tokio::time::sleep_until(started + EMPTY_POLL_MIN).await,
@@ -182,8 +181,8 @@ impl Adapter for Telegram {
     }
 
     async fn send(&self, message: &OutboundMessage) -> Result<String, ProviderError> {
-        match message.files.as_slice() {
-            [file] if message.text.is_empty() && file.bytes.len() <= DOCUMENT_BYTES_MAX => {
+        match api::lone_file(message) {
+            Some(file) if file.bytes.len() <= DOCUMENT_BYTES_MAX => {
                 self.send_file(message, file).await?
             }
             _ => {

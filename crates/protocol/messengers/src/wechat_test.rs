@@ -1,0 +1,137 @@
+//! Tests of the `wechat` adapter. The signatures and the ciphertext come from `wechatpy` 1.8.18.
+
+use serde_json::{Value, json};
+
+use crate::testing::*;
+
+const AES_KEY: (&str, &str) = ("aes_key", "abcdefghijklmnopqrstuvwxyz0123456789ABCDEFG");
+const QUERY: &str = "timestamp=1700000000&nonce=n1&echostr=e1\
+    &signature=867ff728091aedc348b74d4bed55822fcef0a056\
+    &msg_signature=d4de5d4659ab781aee8ebb0ad2691ee5fd793914";
+const ENCRYPTED: &str = "<xml><Encrypt><![CDATA[\
+    IwGnrixhIVfEwUEyTRILbBu1aGWorTBIy+aNQEGqOZ/63UuJ+1XhhqJIHaAE6N+RJTOcLJhzSgE0Bm6DpqhlpLCD3D3twfac\
+    vWJtZWrY1VCg+ofzJ+5hZgeVCn03IyFZ0lcpC5RLRRzHWCqNeiKSmq5VKoO6JWAPloQOulsJSQCFKE815/CCSk/Bk3hGz/3Y\
+    Viz+HK0wrhHXEZSP69i+y/Y2jMvIhtD+jO8KfW6Rlfm+uNvmadxzLRutNWBVUW9/]]></Encrypt></xml>";
+
+fn plain(kind: &str, rest: &str) -> String {
+    format!(
+        "<xml><FromUserName>o1</FromUserName><MsgId>7</MsgId><MsgType>{kind}</MsgType>{rest}</xml>"
+    )
+}
+
+fn token(value: &str) -> Value {
+    json!({"access_token": value, "expires_in": 7200})
+}
+
+fn code(code: i64) -> Value {
+    json!({"errcode": code, "errmsg": "SECRET"})
+}
+
+#[tokio::test]
+async fn safe_mode_accepts_only_a_signed_ciphertext() {
+    let adapter = build("wechat", &[AES_KEY]).await.unwrap();
+    let received = adapter.receive(&webhook(QUERY, &[], ENCRYPTED)).unwrap();
+    assert_eq!(summary(&received.events), ["o1: 你好"]);
+    assert_eq!(message(&received.events[0]).provider_id, "7");
+    assert_eq!(received.response, "success");
+    for body in [
+        ENCRYPTED.replace("IwGn", "IwGm"),
+        plain("text", "<Content>forged</Content>"),
+        format!("<!DOCTYPE xml>{ENCRYPTED}"),
+    ] {
+        assert!(adapter.receive(&webhook(QUERY, &[], &body)).is_err());
+    }
+}
+
+#[tokio::test]
+async fn message_that_cannot_be_decrypted_is_kept() {
+    let other_key = "z".repeat(43);
+    for options in [
+        &[("aes_key", other_key.as_str())][..],
+        &[AES_KEY, ("app_id", "wx2")],
+        &[],
+    ] {
+        let adapter = build("wechat", options).await.unwrap();
+        let received = adapter.receive(&webhook(QUERY, &[], ENCRYPTED)).unwrap();
+        assert!(summary(&received.events)[0].contains("`aes_key`"));
+    }
+}
+
+#[tokio::test]
+async fn handshake_needs_a_recent_signature() {
+    let adapter = build("wechat", &[AES_KEY]).await.unwrap();
+    let mut request = webhook(QUERY, &[], "");
+    assert_eq!(adapter.receive(&request).unwrap().response, "e1");
+    request.now_ms += 301_000;
+    assert!(adapter.receive(&request).is_err());
+    let altered = webhook(&QUERY.replace("n1", "n2"), &[], "");
+    assert!(adapter.receive(&altered).is_err());
+}
+
+#[tokio::test]
+async fn other_content_becomes_a_file_a_line_or_nothing() {
+    let adapter = build("wechat", &[]).await.unwrap();
+    let receive = |body: &str| adapter.receive(&webhook(QUERY, &[], body)).unwrap().events;
+    let image = receive(&plain("image", "<MediaId>m1</MediaId>"));
+    assert_eq!(message(&image[0]).files.len(), 1);
+    let location = receive(&plain("location", "<Label>外滩</Label>"));
+    assert_eq!(summary(&location), ["o1: [Location] 外滩"]);
+    assert_eq!(receive(&plain("event", "<Event>subscribe</Event>")), []);
+    let entity = receive(&plain("text", "<Content>&a;</Content>"));
+    assert_eq!(summary(&entity), ["rejected: the XML uses an entity"]);
+}
+
+#[tokio::test]
+async fn token_is_cached_and_refreshed_once() {
+    let (adapter, fake) = connect("wechat").await;
+    fake.respond(200, token("t1")).respond(200, code(0));
+    adapter.send(&text_reply()).await.unwrap();
+    let [fetch, send] = fake.take();
+    assert_eq!(fetch.line, "POST /cgi-bin/stable_token");
+    // WeChat shows `\u` escapes literally.
+    assert!(send.body.contains(r#""text":{"content":"好的"}"#));
+
+    fake.respond(200, code(42001)).respond(200, token("t2"));
+    fake.respond(200, code(0));
+    adapter.send(&text_reply()).await.unwrap();
+    let [stale, _, fresh] = fake.take();
+    assert!(stale.line.ends_with("=t1") && fresh.line.ends_with("=t2"));
+
+    fake.respond(200, code(40001)).respond(200, token("t2"));
+    fake.respond(200, code(40001));
+    assert_outage(adapter.send(&text_reply()).await, "credentials");
+    fake.take::<3>();
+}
+
+#[tokio::test]
+async fn closed_window_and_used_quota_are_refusals() {
+    let (adapter, fake) = connect("wechat").await;
+    fake.respond(200, code(40243));
+    assert_outage(adapter.send(&text_reply()).await, "40243");
+    fake.respond(200, token("t1")).respond(200, code(45015));
+    assert_refused(adapter.send(&text_reply()).await, "reply window");
+    fake.respond(200, code(45047));
+    assert_refused(adapter.send(&text_reply()).await, "reply quota");
+}
+
+#[tokio::test]
+async fn images_are_uploaded_and_downloaded() {
+    let (adapter, fake) = connect("wechat").await;
+    fake.respond(200, token("t1"));
+    fake.respond(200, json!({"media_id": "m1"}));
+    fake.respond(200, code(0)).respond(200, code(0));
+    adapter.send(&file_reply("image/jpeg")).await.unwrap();
+    adapter.send(&file_reply("application/pdf")).await.unwrap();
+    let [_, upload, image, link] = fake.take();
+    assert!(
+        upload
+            .body
+            .contains(r#"name="media"; filename="image.jpg""#)
+    );
+    assert_eq!(image.json()["image"]["media_id"], "m1");
+    assert_eq!(link.json()["text"]["content"], "label: https://a.example/f");
+
+    fake.respond(200, "JPEG").respond(200, code(40007));
+    assert_eq!(adapter.download("m1", 4).await.unwrap(), "JPEG");
+    assert_refused(adapter.download("m1", 4).await, "no longer");
+}
