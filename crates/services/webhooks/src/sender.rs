@@ -3,17 +3,15 @@
 //! The headers follow the Standard Webhooks specification. Only the status and `Retry-After` of a
 //! response are used, so a webhook cannot be used to read another server's data.
 
-use std::error::Error;
 use std::io;
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use outbound::http::{parse_retry_after, root_cause};
+use outbound::signing;
 use platform::{Env, Random};
 use proto_api::v1::Refusal;
 use requests::errors::internal;
 use reqwest::header::{CONTENT_TYPE, RETRY_AFTER};
-use ring::hmac;
 use service_kit::{SealedValue, Vault};
 use tokio::sync::OnceCell;
 
@@ -22,7 +20,6 @@ use crate::guard::Guard;
 const KEY_BYTES: usize = 32;
 /// How much of a response is read so that its connection can be reused.
 const RESPONSE_BYTES_MAX: usize = 16 * 1024;
-const ERROR_CHARS_MAX: usize = 160;
 
 /// The confidential part of a webhook. It deliberately does not implement `Debug`.
 pub(crate) struct Target {
@@ -61,7 +58,7 @@ impl Target {
 
     /// Returns the signing key in the form that receivers' libraries accept.
     pub(crate) fn secret(&self) -> String {
-        format!("whsec_{}", STANDARD.encode(self.key))
+        signing::format_secret(&self.key)
     }
 }
 
@@ -147,11 +144,8 @@ impl Sender for HttpSender {
         let request = client
             .post(url)
             .timeout(timeout)
-            .header(CONTENT_TYPE, "application/cloudevents+json; charset=utf-8")
-            .header("webhook-id", id)
-            .header("webhook-timestamp", now_s)
-            .header("webhook-signature", signature(&target.key, id, now_s, body))
-            .body(body.to_owned());
+            .header(CONTENT_TYPE, "application/cloudevents+json; charset=utf-8");
+        let request = signing::sign(request, &target.key, id, now_s, body.into());
         let response = match request.send().await {
             Ok(response) => response,
             Err(error) if error.is_timeout() => return Outcome::Unreachable("timed out".into()),
@@ -169,31 +163,6 @@ impl Sender for HttpSender {
             retry_after,
         }
     }
-}
-
-/// Returns the `webhook-signature` header: HMAC-SHA-256 of `ID.TIMESTAMP.BODY`.
-fn signature(key: &[u8], id: &str, timestamp_s: u64, body: &str) -> String {
-    let key = hmac::Key::new(hmac::HMAC_SHA256, key);
-    let tag = hmac::sign(&key, format!("{id}.{timestamp_s}.{body}").as_bytes());
-    format!("v1,{}", STANDARD.encode(tag))
-}
-
-/// Parses a `Retry-After` header, which is a number of seconds or an HTTP date.
-fn parse_retry_after(value: &str, now_s: u64) -> Option<Duration> {
-    if let Ok(seconds) = value.parse() {
-        return Some(Duration::from_secs(seconds));
-    }
-    let parser = jiff::fmt::rfc2822::DateTimeParser::new();
-    let at_s = u64::try_from(parser.parse_timestamp(value).ok()?.as_second()).ok()?;
-    Some(Duration::from_secs(at_s.saturating_sub(now_s)))
-}
-
-/// Describes the innermost cause of an error, such as a refused connection.
-fn root_cause(mut error: &(dyn Error + 'static)) -> String {
-    while let Some(source) = error.source() {
-        error = source;
-    }
-    error.to_string().chars().take(ERROR_CHARS_MAX).collect()
 }
 
 #[cfg(test)]
@@ -235,10 +204,10 @@ mod tests {
 
     #[test]
     fn signature_matches_the_standard_webhooks_test_vector() {
-        let key = STANDARD.decode("MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").unwrap();
+        let key = signing::parse_secret("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").unwrap();
         let (id, body) = ("msg_p5jXN8AQM9LWM0D4loKWxJek", r#"{"test": 2432232314}"#);
         assert_eq!(
-            signature(&key, id, 1_614_265_330, body),
+            signing::signature(&key, id, 1_614_265_330, body.as_bytes()),
             "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE="
         );
     }

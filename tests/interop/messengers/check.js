@@ -1,0 +1,202 @@
+// For each adapter: a message arrives once although it is delivered twice, a forged one is refused,
+// and an agent's reply reaches the provider. Each channel account is named after its adapter.
+
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { createHash, createHmac, randomUUID } from "node:crypto";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { text as readText } from "node:stream/consumers";
+import { setTimeout as sleep } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+import { Webhook } from "standardwebhooks";
+import TelegramServer from "telegram-test-api";
+import { serverStream } from "./connect.js";
+
+const [url, telegramPort] = process.argv.slice(2);
+const SECRET = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
+const WRONG_SECRET = SECRET.replace("MfKQ", "AAAA");
+const AES_KEY = "abcdefghijklmnopqrstuvwxyz0123456789ABCDEFG";
+const CUSTOMER = "15550001";
+
+async function api(method, request) {
+  const headers = { authorization: "Bearer dev", "content-type": "application/json" };
+  const response = await fetch(`${url}/antiphon.${method}`, { method: "POST", headers, body: JSON.stringify(request) });
+  const body = await response.text();
+  assert.equal(response.status, 200, `${method}: ${body}`);
+  return JSON.parse(body);
+}
+
+/** Polls until `find` returns a value, for at most 30 s. */
+async function until(what, find) {
+  for (const deadline = Date.now() + 30_000; Date.now() < deadline; await sleep(100)) {
+    const found = await find();
+    if (found) return found;
+  }
+  assert.fail(`timed out waiting for ${what}`);
+}
+
+async function peer(name, ...args) {
+  const script = fileURLToPath(new URL("peer.py", import.meta.url));
+  return JSON.parse((await promisify(execFile)("python3", [script, name, JSON.stringify(args)])).stdout);
+}
+
+// `sign` returns a provider's webhook request. `serve` is its API, and passes each reply to `sent`.
+const providers = {
+  custom: {
+    options: { secret: SECRET },
+    sign(text, secret) {
+      const body = JSON.stringify({ events: [{ type: "message", id: "1", sender: CUSTOMER, text }] });
+      const [id, now] = [randomUUID(), new Date()];
+      const signature = new Webhook(secret).sign(id, now, body);
+      return { body, headers: { "webhook-id": id, "webhook-timestamp": Math.floor(now / 1000), "webhook-signature": signature } };
+    },
+    serve({ body, headers }, sent) {
+      const request = new Webhook(SECRET).verify(body, headers);
+      if (request.type === "message") sent(request.recipient, request.text);
+      return {};
+    },
+  },
+  twilio: {
+    options: { account_sid: "AC1", auth_token: SECRET, from: "+15550000" },
+    async sign(text, secret, webhookUrl) {
+      const form = { MessageSid: "SM1", From: CUSTOMER, To: "+15550000", Body: text };
+      return { body: new URLSearchParams(form), headers: { "x-twilio-signature": await peer("twilio", secret, webhookUrl, form) } };
+    },
+    serve({ url, body, headers }, sent) {
+      assert.equal(headers.authorization, `Basic ${btoa(`AC1:${SECRET}`)}`);
+      const form = new URLSearchParams(body);
+      if (url.endsWith("/Accounts/AC1/Messages.json")) sent(form.get("To"), form.get("Body"));
+      return { sid: randomUUID() };
+    },
+  },
+  wechat: {
+    options: { app_id: "wx1", app_secret: "app", token: SECRET, aes_key: AES_KEY },
+    sign(text, secret) {
+      const fields = { FromUserName: CUSTOMER, MsgType: "text", Content: text, MsgId: "1" };
+      const xml = Object.entries(fields).map(([name, value]) => `<${name}><![CDATA[${value}]]></${name}>`);
+      return peer("wechat", secret, AES_KEY, "wx1", `<xml>${xml.join("")}</xml>`);
+    },
+    serve({ url, body }, sent) {
+      if (url.endsWith("/stable_token")) return { access_token: "t1", expires_in: 7200 };
+      assert.equal(url, "/wechat/cgi-bin/message/custom/send?access_token=t1");
+      const { touser, text } = JSON.parse(body);
+      sent(touser, text.content);
+      return { errcode: 0 };
+    },
+  },
+  weibo: {
+    options: { app_secret: SECRET, access_token: "t1" },
+    sign(text, secret) {
+      const [timestamp, nonce] = [String(Date.now()), "57155157"];
+      const signature = createHash("sha1").update([secret, timestamp, nonce].sort().join("")).digest("hex");
+      const body = JSON.stringify({ type: "text", sender_id: Number(CUSTOMER), text, data: {} });
+      return { body, query: { signature, timestamp, nonce } };
+    },
+    serve({ body }, sent) {
+      const form = new URLSearchParams(body);
+      assert.equal(form.get("access_token"), "t1");
+      if (!form.has("receiver_id")) return { error_code: 10016 };
+      sent(form.get("receiver_id"), JSON.parse(form.get("data")).text);
+      return { result: true };
+    },
+  },
+  whatsapp: {
+    options: { phone_number_id: "10", access_token: "t1", app_secret: SECRET, verify_token: "verify" },
+    sign(text, secret) {
+      const messages = [{ id: "wamid.1", from: CUSTOMER, type: "text", text: { body: text } }];
+      const body = JSON.stringify({ entry: [{ changes: [{ value: { metadata: { phone_number_id: "10" }, messages } }] }] });
+      return { body, headers: { "x-hub-signature-256": `sha256=${createHmac("sha256", secret).update(body).digest("hex")}` } };
+    },
+    serve({ url, body, headers }, sent) {
+      assert.equal(headers.authorization, "Bearer t1");
+      if (!url.endsWith("/10/messages")) return { id: "10" };
+      const { to, text } = JSON.parse(body);
+      sent(to, text.body);
+      return { messages: [{ id: randomUUID() }] };
+    },
+  },
+};
+
+const replies = [];
+const fake = createServer(async (request, response) => {
+  const account = request.url.split("/")[1];
+  const received = { url: request.url, headers: request.headers, body: await readText(request) };
+  const result = providers[account].serve(received, (to, text) => replies.push({ account, to, text }));
+  response.writeHead(200, { "content-type": "application/json" }).end(JSON.stringify(result));
+});
+await once(fake.listen(0, "127.0.0.1"), "listening");
+
+// The agent accepts every offer, and `accepted` has the result for each channel account.
+const agent = "ann";
+const accepted = new Map();
+const hello = { agent, deviceId: "interop", status: { ready: true } };
+const { session, heartbeatMs } = await api("api.v1.AgentService/LogIn", { ...hello, requestId: randomUUID() });
+setInterval(() => api("api.v1.AgentService/Heartbeat", { agent, session }), Number(heartbeatMs));
+void (async () => {
+  for (;;) {
+    const request = { hello: { ...hello, session, requestId: randomUUID() } };
+    for await (const { offer } of serverStream(url, "AgentService/AgentSession", request, { token: "dev" })) {
+      if (!offer) continue;
+      const accept = { agent, session, requestId: randomUUID(), offerId: offer.offerId, ownerEpoch: offer.ownerEpoch };
+      accepted.set(offer.conversation.account, await api("api.v1.AgentService/AcceptOffer", accept));
+    }
+  }
+})();
+
+async function connect(account, options) {
+  await api("channels.v1.ChannelService/SetChannel", { requestId: randomUUID(), account, settings: { adapter: account, options } });
+  return api("channels.v1.ChannelService/GetChannel", { account });
+}
+
+/** Returns the account's messages that start with `Question`. */
+async function questions(account) {
+  const { conversationId } = await until(`an offer from ${account}`, () => accepted.get(account));
+  const { items } = await api("api.v1.SupervisorService/GetTranscript", { conversationId });
+  return items.map((item) => item.message?.text).filter((text) => text?.startsWith("Question"));
+}
+
+const QUESTION = "Question: 你好 & <Grüße>";
+const ANSWER = "Answer: 好的 & <Grüße>";
+const answer = (account) => api("api.v1.AgentService/Reply", { agent, session, requestId: randomUUID(), ...accepted.get(account), text: ANSWER });
+
+for (const [account, { options, sign }] of Object.entries(providers)) {
+  const { webhookUrls } = await connect(account, { ...options, api_url: `http://127.0.0.1:${fake.address().port}/${account}` });
+  async function deliver(text, secret, webhookUrl) {
+    const { query, headers, body } = await sign(text, secret, webhookUrl);
+    const target = query ? `${webhookUrl}?${new URLSearchParams(query)}` : webhookUrl;
+    // A site responds with 404 until it has the new settings.
+    return until(`${account}'s webhook`, async () => {
+      const { status } = await fetch(target, { method: "POST", headers, body });
+      return status !== 404 && status;
+    });
+  }
+  const forged = await deliver("Question: forged", WRONG_SECRET, webhookUrls[0]);
+  assert.ok([401, 403].includes(forged), `${account} responded to a forgery with ${forged}`);
+  assert.equal(await deliver(QUESTION, SECRET, webhookUrls[0]), 200, account);
+  assert.equal(await deliver(QUESTION, SECRET, webhookUrls.at(-1)), 200, account);
+  assert.deepEqual(await questions(account), [QUESTION]);
+  await answer(account);
+  const reply = await until(`the reply on ${account}`, () => replies.find((reply) => reply.account === account && reply.text.includes(ANSWER)));
+  assert.equal(reply.to, CUSTOMER);
+  console.log(`${account}: passed`);
+}
+
+// Telegram is polled, so it has no signature.
+const telegram = new TelegramServer({ port: Number(telegramPort), host: "127.0.0.1", storeTimeout: 600 });
+await telegram.start();
+const client = telegram.getClient("42:token", { chatId: 7 });
+await connect("telegram", { bot_token: "42:token", api_url: telegram.config.apiURL });
+await client.sendMessage(client.makeMessage(QUESTION));
+assert.deepEqual(await questions("telegram"), [QUESTION]);
+// This server ignores the offset, so it delivers an update again if it is marked as unread.
+telegram.storage.userMessages[0].isRead = false;
+await client.sendMessage(client.makeMessage("Question: second"));
+await until("the second question", async () => (await questions("telegram")).includes("Question: second"));
+assert.deepEqual(await questions("telegram"), [QUESTION, "Question: second"]);
+await answer("telegram");
+const { message } = await until("the reply on telegram", () => telegram.storage.botMessages.find(({ message }) => message.text.includes(ANSWER)));
+assert.equal(message.chat_id, "7");
+console.log("telegram: passed");
+process.exit(0);
