@@ -166,10 +166,10 @@ for (const [account, { options, sign }] of Object.entries(providers)) {
   async function deliver(text, secret, webhookUrl) {
     const { query, headers, body } = await sign(text, secret, webhookUrl);
     const target = query ? `${webhookUrl}?${new URLSearchParams(query)}` : webhookUrl;
-    // A site responds with 404 until it has the new settings.
+    // A site responds with 404 or 503 until it has the new settings.
     return until(`${account}'s webhook`, async () => {
       const { status } = await fetch(target, { method: "POST", headers, body });
-      return status !== 404 && status;
+      return ![404, 503].includes(status) && status;
     });
   }
   const forged = await deliver("Question: forged", WRONG_SECRET, webhookUrls[0]);
