@@ -5,6 +5,7 @@
 //! in `server::config`.
 
 mod agent;
+mod attachment;
 mod callback;
 mod cluster;
 mod credentials;
@@ -27,6 +28,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 pub use self::hotline::{HotlineArgs, HotlineCommand, HotlineSetArgs};
 pub use self::wallboard::{ThresholdsArgs, WallboardArgs, WallboardCommand};
 pub use agent::{AgentArgs, AgentCommand, AgentMoveArgs, AgentSignOutArgs};
+pub use attachment::{AttachmentArgs, AttachmentCommand, AttachmentSettingsArgs};
 pub use callback::{CallbackArgs, CallbackCommand, CallbackRequestArgs, CallbackSettingsArgs};
 pub use cli_kit::OutputFormat;
 pub use cluster::{
@@ -144,6 +146,8 @@ pub enum Command {
     Conversation(ConversationArgs),
     /// Manage the prepared texts that agents insert into replies.
     CannedReply(CannedReplyArgs),
+    /// Upload and download the files of conversations, and set their limits.
+    Attachment(AttachmentArgs),
     /// Read and post messages between staff.
     TeamChat(TeamChatArgs),
     /// List, drain, resume and replace sites.
@@ -627,7 +631,7 @@ mod tests {
             .collect();
         let expected = "dev init serve join token key recover login logout whoami context user \
          api-key secret status verify preflight routing intents wallboard queue agent shift \
-         conversation canned-reply team-chat site node spool layout drill cell replay widget hotline callback webhook event config \
+         conversation canned-reply attachment team-chat site node spool layout drill cell replay widget hotline callback webhook event config \
          log whatif report audit support-bundle completion man version";
         assert_eq!(names.join(" "), expected);
     }

@@ -113,6 +113,11 @@ impl Target {
         })
     }
 
+    /// Returns the CA certificates to trust instead of the system's, in the PEM format.
+    pub fn ca_pem(&self) -> Option<&[u8]> {
+        self.ca_pem.as_deref()
+    }
+
     /// Creates a client with the CLI's usual timeout.
     pub fn connect(&self) -> Result<Client, CliError> {
         let options = Options {

@@ -11,6 +11,7 @@ mod agent;
 mod api_key;
 mod archive;
 mod args;
+mod attachment;
 mod audit;
 mod callback;
 mod canned_reply;
@@ -189,6 +190,7 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
         Command::Drill(args) => drill::run(args, terminal).await,
         Command::Cell(args) => cell::run(args, terminal).await,
         Command::Replay(args) => replay::run(args, terminal).await,
+        Command::Attachment(args) => attachment::run(args).await,
         Command::CannedReply(args) => canned_reply::run(args).await,
         Command::TeamChat(args) => team_chat::run(args).await,
         Command::Wallboard(args) => wallboard::run(args).await,

@@ -40,6 +40,7 @@ async fn console_cannot_be_framed_and_connects_only_to_the_cluster() {
     assert_eq!(page.status(), StatusCode::OK);
     let policy = page.headers()["content-security-policy"].to_str().unwrap();
     assert!(policy.contains("connect-src 'self' http://127.0.0.1:7400 http://localhost:7400;"));
+    assert!(policy.contains("img-src 'self' data: blob: http://127.0.0.1:7400 http://localhost"));
     assert!(policy.ends_with("frame-ancestors 'none'"));
     let home = send(Request::get("/")).await;
     assert_eq!(home.headers()["location"], "/sign-in");

@@ -117,8 +117,9 @@ fn page(
     };
     let policy = format!(
         "default-src 'none'; script-src 'self'; worker-src 'self'; style-src 'self'; \
-         img-src 'self' data:; connect-src 'self' {own}; frame-src 'self' {own}; base-uri 'none'; \
-         form-action 'self'; require-trusted-types-for 'script'; frame-ancestors {}",
+         img-src 'self' data: blob: {own}; connect-src 'self' {own}; frame-src 'self' {own}; \
+         base-uri 'none'; form-action 'self'; \
+         require-trusted-types-for 'script'; frame-ancestors {}",
         ancestors.trim_end()
     );
     let headers = [

@@ -12,7 +12,8 @@ use std::sync::Arc;
 
 use bootstrap::{InitOptions, NodeError, init};
 use config::{
-    API_PORT, Config, IntakeConfig, LayeredConfig, OidcConfig, TelemetryConfig, WebhooksConfig,
+    API_PORT, AttachmentsConfig, Config, IntakeConfig, LayeredConfig, OidcConfig, TelemetryConfig,
+    WebhooksConfig,
 };
 use futures::future::{join_all, select_all, try_join_all};
 use node_admin::ProcessHandles;
@@ -80,6 +81,8 @@ pub struct DevOptions {
     pub oidc: OidcConfig,
     /// Webhook settings for all nodes.
     pub webhooks: WebhooksConfig,
+    /// The storage of attachments for all nodes.
+    pub attachments: AttachmentsConfig,
     /// Process-level facilities for operators, such as the log, which all nodes share.
     pub process: ProcessHandles,
 }
@@ -100,6 +103,7 @@ impl Default for DevOptions {
             sip: String::new(),
             oidc: OidcConfig::default(),
             webhooks: WebhooksConfig::default(),
+            attachments: AttachmentsConfig::default(),
             process: ProcessHandles::default(),
         }
     }
@@ -311,6 +315,7 @@ pub fn config(options: &DevOptions, at: usize) -> Config {
     config.cors.allowed_origins = options.origins.clone();
     config.telemetry = options.telemetry.clone();
     config.intake = options.intake.clone();
+    config.attachments = options.attachments.clone();
     config.oidc = options.oidc.clone();
     config.webhooks = options.webhooks.clone();
     let loopback = ["127.0.0.0/8", "::1"].map(str::to_owned);

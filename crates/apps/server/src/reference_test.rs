@@ -16,6 +16,7 @@ static SCHEMAS: &[&Schema] = &[
     &wallboard::v1::SCHEMA,
     &team_chat::v1::SCHEMA,
     &desk::v1::SCHEMA,
+    &attachments::v1::SCHEMA,
     &widget::v1::SCHEMA,
     &hotline::v1::SCHEMA,
     &callbacks::v1::SCHEMA,

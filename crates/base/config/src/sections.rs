@@ -157,6 +157,28 @@ crate::keys::declare! {
         ca_file: String = String::new();
     }
 
+    /// The storage of files in conversations. Set the same bucket on every node.
+    attachments: AttachmentsConfig {
+        /// The most disk space that files may use on this node, in MiB.
+        local_quota_mib: u32 = 10_240, range(0, 16_777_216);
+        /// The S3 bucket for new files, as `s3://BUCKET` or `s3://BUCKET/PREFIX`. If empty, files
+        /// are stored on nodes of two sites.
+        bucket: String = String::new();
+        /// The sites in whose jurisdiction the bucket keeps its data. An account with a data
+        /// residency uses the bucket only if this list is not empty and it allows all of them.
+        bucket_sites: Vec<String> = Vec::new();
+        /// The URL of an S3-compatible service. If empty, Amazon S3 is used.
+        endpoint: String = String::new();
+        /// The bucket's region.
+        region: String = "us-east-1".to_owned();
+        /// The ID of the access key. Store its secret with
+        /// `antiphon secret set s3-secret-access-key`.
+        access_key_id: String = String::new();
+        /// A PEM file of CA certificates for verifying the service. If empty, the system's CA
+        /// certificates are used.
+        ca_file: String = String::new();
+    }
+
     /// Browser access to the API.
     cors: CorsConfig {
         /// The browser origins that may call the API, exactly as browsers send them, for example

@@ -62,6 +62,7 @@ pub fn parse_network(text: &str) -> Option<IpNet> {
 pub(crate) fn check(config: &Config, found: &mut Vec<ConfigProblem>) {
     check_tls(config, found);
     check_oidc(&config.oidc, found);
+    check_bucket(&config.attachments, found);
     for (key, entries) in [
         ("proxy.trusted", &config.proxy.trusted),
         (
@@ -75,6 +76,41 @@ pub(crate) fn check(config: &Config, found: &mut Vec<ConfigProblem>) {
             push(found, key, message);
         }
     }
+}
+
+fn check_bucket(config: &crate::AttachmentsConfig, found: &mut Vec<ConfigProblem>) {
+    if config.bucket.is_empty() {
+        return;
+    }
+    let is_name = |text: &str| {
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_/".contains(&byte);
+        text.starts_with(|c: char| c.is_ascii_alphanumeric()) && text.bytes().all(is_allowed)
+    };
+    let mut require = |is_valid: bool, key, message: &str| {
+        if !is_valid {
+            push(found, key, message.to_owned());
+        }
+    };
+    require(
+        config.bucket.strip_prefix("s3://").is_some_and(is_name),
+        "attachments.bucket",
+        "must have the form s3://BUCKET or s3://BUCKET/PREFIX",
+    );
+    require(
+        config.endpoint.is_empty() || crate::is_origin(&config.endpoint),
+        "attachments.endpoint",
+        "must be an origin such as https://s3.example.com",
+    );
+    require(
+        is_name(&config.region),
+        "attachments.region",
+        "must be a name such as eu-central-1",
+    );
+    require(
+        is_name(&config.access_key_id),
+        "attachments.access_key_id",
+        "must be the ID of an access key if attachments.bucket is set",
+    );
 }
 
 fn check_tls(config: &Config, found: &mut Vec<ConfigProblem>) {

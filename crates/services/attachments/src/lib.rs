@@ -1,6 +1,36 @@
-//! Replace this with the crate's overview.
+//! Stores the files of conversations, and serves them at signed paths.
+//!
+//! | Module | Contents |
+//! | --- | --- |
+//! | `handlers`, `settings` | The RPCs and their access checks. |
+//! | `grant`, `routes` | Signed paths, and `PUT` and `GET` under `/files/`. |
+//! | `content` | Type detection and file names. |
+//! | `model`, `files` | The records in the owner's cell, and storing, reading and erasing files. |
+//! | `copies`, `local`, `bucket` | The bytes: on other nodes, on this node and in S3. |
+//! | `timers`, `sweep` | Retention, deletion of leftover bytes, and repair of lost copies. |
+//!
+//! Invariant: a file's record is committed before its bytes are written, and the name of the bytes
+//! is never reused. Bytes without a record can therefore be deleted at any time.
 
-use service_kit::{Registry, ServiceContext};
+mod bucket;
+mod content;
+mod copies;
+mod files;
+mod grant;
+mod handlers;
+mod local;
+mod model;
+mod routes;
+#[cfg(test)]
+mod service_test;
+mod settings;
+mod sweep;
+mod timers;
+
+use std::sync::Arc;
+
+use requests::methods::Handlers;
+use service_kit::{Files, PeerHandler, PersonalData, Registry, ServiceContext};
 
 /// The service's public API.
 #[allow(missing_docs, clippy::all, reason = "generated code")]
@@ -16,7 +46,50 @@ mod stored {
     ));
 }
 
+/// The upper bound of the configurable size limit of a file.
+pub const SIZE_BYTES_MAX: u64 = 25 * MIB;
+const MIB: u64 = 1 << 20;
+const MINUTE_MS: u64 = 60_000;
+const DAY_MS: u64 = 86_400_000;
+
+/// The service's state on one node.
+struct Attachments {
+    context: ServiceContext,
+    local: local::LocalFiles,
+    bucket: bucket::Bucket,
+    transfers: routes::Transfers,
+}
+
 /// Adds the service to a node.
-pub fn register(_context: &ServiceContext, registry: &mut Registry) {
+pub fn register(context: &ServiceContext, registry: &mut Registry) {
+    start(context, registry);
+}
+
+fn start(context: &ServiceContext, registry: &mut Registry) -> Arc<Attachments> {
+    let service = Arc::new(Attachments {
+        context: context.clone(),
+        local: local::LocalFiles::new(context),
+        bucket: bucket::Bucket::new(context),
+        transfers: routes::Transfers::default(),
+    });
+    let links = &context.links;
+    links.files.set(&(service.clone() as Arc<dyn Files>));
+    let personal_data: Arc<dyn PersonalData> = service.clone();
+    (links.personal_data.lock()).push(Arc::downgrade(&personal_data));
+    let peer_handler: Arc<dyn PeerHandler> = service.clone();
+    context.peers.serve(copies::METHOD, &peer_handler);
+
+    let handlers = Handlers::new(&[handlers::declare, settings::declare]);
     registry.methods.add_schema(&v1::SCHEMA);
+    registry.methods.add_local(handlers, service.clone());
+    registry.routes.push(routes::router(service.clone()));
+    timers::register(&service, registry);
+    sweep::spawn(&service);
+    service
+}
+
+impl Attachments {
+    fn now_ms(&self) -> u64 {
+        self.context.env.clock.now_ms()
+    }
 }

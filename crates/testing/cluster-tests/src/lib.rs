@@ -14,6 +14,7 @@ mod archive_limits;
 mod archive_lost;
 mod archive_repair;
 mod archiving;
+mod attached_files;
 mod audit_log;
 mod callback_requests;
 mod control_lost;

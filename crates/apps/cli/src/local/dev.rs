@@ -45,12 +45,14 @@ async fn run(
 ) -> Result<Exit, CliError> {
     let mut signals = ShutdownSignals::listen()?;
     let prefixes = [
+        "ANTIPHON_ATTACHMENTS_",
         "ANTIPHON_OIDC_",
         "ANTIPHON_WEBHOOKS_",
         "ANTIPHON_LISTEN_SIP",
     ];
     let configured = settings::from_environment(&prefixes)?;
     let options = DevOptions {
+        attachments: configured.attachments,
         oidc: configured.oidc,
         webhooks: configured.webhooks,
         port: args.port,

@@ -1,0 +1,183 @@
+//! Copies files to nodes of two sites, and fetches them from those nodes.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use prost::Message as _;
+use proto_api::v1::{ErrorReason, Refusal};
+use requests::errors::{RefusalExt as _, message_malformed, refusal};
+use service_kit::{ClusterNode, PeerHandler};
+use types::routing_config::Residency;
+
+use crate::Attachments;
+use crate::local::CHUNK_BYTES;
+use crate::model::content_hash;
+use crate::stored::peer_request::Operation;
+use crate::stored::{Blobs, File, PeerRequest, ReadChunk, WriteChunk};
+
+pub(crate) const METHOD: &str = "attachments.files";
+/// The number of sites that store each file.
+const SITES: usize = 2;
+const PEER_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_MS: u64 = 2_000;
+
+/// Returns the refusal for storage that may work again later.
+pub(crate) fn unavailable(problem: &str) -> Refusal {
+    let message = format!("{problem}; retry after a short delay");
+    refusal(ErrorReason::NodeUnreachable, message).retry(RETRY_MS)
+}
+
+pub(crate) fn allows(residency: &Residency, site: &str) -> bool {
+    residency.is_anywhere() || residency.sites().any(|allowed| allowed.as_str() == site)
+}
+
+/// Returns the number of sites that must store a file, given the nodes that may.
+pub(crate) fn sites_required(nodes: &[ClusterNode]) -> usize {
+    let sites = BTreeSet::from_iter(nodes.iter().map(|node| &node.site));
+    sites.len().clamp(1, SITES)
+}
+
+impl Attachments {
+    /// Returns the nodes within a residency.
+    pub(crate) fn nodes_within(&self, residency: &Residency) -> Vec<ClusterNode> {
+        let mut nodes = self.context.cluster.nodes();
+        nodes.retain(|node| allows(residency, &node.site));
+        nodes
+    }
+
+    /// Copies a file until enough sites have it, and returns all holders. `kept` have it already.
+    pub(crate) async fn replicate(
+        &self,
+        file: &File,
+        residency: &Residency,
+        bytes: &Bytes,
+        kept: &[ClusterNode],
+    ) -> Result<Vec<String>, Refusal> {
+        let mut candidates = self.nodes_within(residency);
+        let required = sites_required(&candidates);
+        candidates.retain(|node| node.is_reachable);
+        // The random part spreads the files evenly.
+        candidates.sort_by_cached_key(|node| {
+            let is_new = !file.holders.contains(&node.name);
+            let is_remote = node.site != self.context.site;
+            let random = self.context.env.random.next_u64();
+            (is_new, node.is_drained, is_remote, random)
+        });
+        let mut holders = Vec::from_iter(kept.iter().map(|node| node.name.clone()));
+        // The sites that have the file or are receiving it.
+        let mut sites = BTreeSet::from_iter(kept.iter().map(|node| node.site.clone()));
+        let mut sending = FuturesUnordered::new();
+        loop {
+            while sites.len() < required {
+                let next = (candidates.iter()).position(|node| !sites.contains(&node.site));
+                let problem = "too few sites can store the file";
+                let node = candidates.remove(next.ok_or_else(|| unavailable(problem))?);
+                sites.insert(node.site.clone());
+                sending.push(async move { (self.send(&node.name, file, bytes).await, node) });
+            }
+            match sending.next().await {
+                Some((Ok(()), node)) => holders.push(node.name),
+                Some((Err(refused), node)) => {
+                    let (node_name, error) = (node.name, refused.message);
+                    tracing::warn!(node = node_name, error, "cannot store an attachment");
+                    sites.remove(&node.site);
+                }
+                None => return Ok(holders),
+            }
+        }
+    }
+
+    async fn send(&self, node: &str, file: &File, bytes: &Bytes) -> Result<(), Refusal> {
+        let transfer = self.context.env.random.next_u64();
+        for offset in (0..bytes.len()).step_by(CHUNK_BYTES) {
+            let data = bytes.slice(offset..bytes.len().min(offset + CHUNK_BYTES));
+            let chunk = WriteChunk {
+                blob: file.blob.clone(),
+                transfer,
+                offset: offset as u64,
+                data,
+                sha256: file.sha256.clone(),
+            };
+            self.call(node, Operation::Write(chunk)).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns a file's verified content, from the bucket or from the nearest holder.
+    pub(crate) async fn fetch(&self, file: &File) -> Result<Bytes, Refusal> {
+        let env = &self.context.env;
+        if file.in_bucket {
+            let bytes = self.bucket.get(&file.blob, file.size_bytes).await?;
+            if content_hash(env, &bytes).await == file.sha256 {
+                return Ok(bytes);
+            }
+            tracing::warn!(blob = file.blob, "an attachment in the bucket is damaged");
+        }
+        let own = &self.context.node_name;
+        if file.holders.contains(own)
+            && let Ok(bytes) = self.local.read(&file.blob, &file.sha256).await
+        {
+            return Ok(bytes);
+        }
+        let mut nodes = self.context.cluster.nodes();
+        nodes.retain(|node| node.name != *own && file.holders.contains(&node.name));
+        nodes.sort_by_key(|node| (!node.is_reachable, node.site != self.context.site));
+        for node in nodes {
+            if let Some(bytes) = self.receive(&node.name, file).await
+                && content_hash(env, &bytes).await == file.sha256
+            {
+                return Ok(bytes);
+            }
+        }
+        Err(unavailable("no copy of the file is reachable"))
+    }
+
+    async fn receive(&self, node: &str, file: &File) -> Option<Bytes> {
+        let mut bytes = BytesMut::with_capacity(file.size_bytes as usize);
+        for offset in (0..file.size_bytes).step_by(CHUNK_BYTES) {
+            let chunk = ReadChunk {
+                blob: file.blob.clone(),
+                offset,
+                sha256: file.sha256.clone(),
+            };
+            bytes.extend_from_slice(&self.call(node, Operation::Read(chunk)).await.ok()?);
+        }
+        Some(bytes.freeze())
+    }
+
+    /// Runs an operation on a node, which may be this one.
+    pub(crate) async fn call(&self, node: &str, operation: Operation) -> Result<Bytes, Refusal> {
+        if node == self.context.node_name {
+            return self.execute(operation).await;
+        }
+        let operation = Some(operation);
+        let request = PeerRequest { operation }.encode_to_vec().into();
+        let peers = &self.context.peers;
+        peers.call(node, METHOD, request, PEER_TIMEOUT).await
+    }
+
+    async fn execute(&self, operation: Operation) -> Result<Bytes, Refusal> {
+        let result = match operation {
+            Operation::Write(chunk) => self.local.write(chunk).await.map(|()| Bytes::new()),
+            Operation::Read(chunk) => self.local.read_chunk(&chunk).await,
+            Operation::Remove(blob) => self.local.remove(&blob).await.map(|()| Bytes::new()),
+            Operation::Missing(blobs) => {
+                let missing = self.local.missing(blobs.names).await;
+                missing.map(|names| Blobs { names }.encode_to_vec().into())
+            }
+        };
+        result.map_err(|error| unavailable(&error.to_string()))
+    }
+}
+
+#[async_trait::async_trait]
+impl PeerHandler for Attachments {
+    async fn handle(&self, request: Bytes) -> Result<Bytes, Refusal> {
+        let request = PeerRequest::decode(request).map_err(|_| message_malformed())?;
+        let operation = request.operation.ok_or_else(message_malformed)?;
+        self.execute(operation).await
+    }
+}

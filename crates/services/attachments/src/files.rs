@@ -1,0 +1,327 @@
+//! Stores, reads and erases files. The record in the owner's cell is the authority.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use proto_api::v1::{Attachment, ErrorReason, Refusal};
+use requests::errors::{
+    RefusalExt as _, exhausted, field_invalid, no_routing_config, not_found, refusal,
+};
+use requests::limits::RETRY_BUSY_MS;
+use serde_json::{Value, json};
+use service_kit::{
+    Address, CONTROL_GROUP, DataSubject, Entity, Files, Order, PersonalData, Scan, Stored,
+    Transaction,
+};
+use types::ids::AccountId;
+use types::routing_config::Residency;
+
+use crate::model::{self, UNCLAIMED};
+use crate::stored::{File, Grant, Owner};
+use crate::{Attachments, DAY_MS, MIB, MINUTE_MS, content};
+
+/// How long the record of an unfinished upload is kept.
+const INCOMPLETE_MS: u64 = 15 * MINUTE_MS;
+/// How long a file is kept if its owner starts no conversation.
+pub(crate) const UNCLAIMED_MS: u64 = 6 * 60 * MINUTE_MS;
+/// How long the URLs in an export are valid.
+const EXPORT_URL_MS: u64 = DAY_MS;
+/// How often a write is attempted while other requests change the same record.
+const ATTEMPTS_MAX: usize = 8;
+
+/// A limit on a set of files. Uploads that run at the same time can each add one file above it.
+struct Quota {
+    files: usize,
+    bytes: u64,
+}
+
+impl Quota {
+    const OWNER: Self = Self::new(500, 1_024);
+    const ANONYMOUS_OWNER: Self = Self::new(50, 100);
+    const OWNER_UNCLAIMED: Self = Self::new(10, 25);
+    const CELL_UNCLAIMED: Self = Self::new(500, 256);
+
+    const fn new(files: usize, mib: u64) -> Self {
+        let bytes = mib * MIB;
+        Self { files, bytes }
+    }
+
+    fn admits<'a>(&self, existing: impl Iterator<Item = &'a Stored<File>>, new: &File) -> bool {
+        let sizes = Vec::from_iter(existing.map(|file| file.value.size_bytes));
+        sizes.len() < self.files && sizes.iter().sum::<u64>() + new.size_bytes <= self.bytes
+    }
+}
+
+fn conflict() -> Refusal {
+    let message = "another request changed the same file; retry after a short delay";
+    refusal(ErrorReason::Conflict, message).retry(RETRY_BUSY_MS)
+}
+
+impl Attachments {
+    /// Locates an owner's records. Those of an account that no longer exists can be in any cell.
+    pub(crate) fn owner(&self, address: &Address) -> Result<Owner, Refusal> {
+        match self.uploading_owner(address) {
+            Err(refused) if refused.reason() == ErrorReason::AccountNotFound => {
+                let groups = self.context.store.groups().into_iter();
+                Ok(Owner {
+                    account: address.account.clone(),
+                    hash: model::owner_hash(address),
+                    cells: groups.filter(|group| *group != CONTROL_GROUP).collect(),
+                })
+            }
+            located => located,
+        }
+    }
+
+    /// Like [`Self::owner`], but requires that the account exists.
+    pub(crate) fn uploading_owner(&self, address: &Address) -> Result<Owner, Refusal> {
+        let cluster = &self.context.cluster;
+        let mut cells = vec![cluster.cell_for_customer(&address.account, &address.customer)?];
+        cells.extend(cluster.previous_cells(&address.account));
+        Ok(Owner {
+            account: address.account.clone(),
+            hash: model::owner_hash(address),
+            cells,
+        })
+    }
+
+    /// Returns the sites that may store an account's files, or `None` if it does not exist.
+    pub(crate) fn residency(&self, account: &str) -> Result<Option<Residency>, Refusal> {
+        let config = self.context.cluster.routing_config();
+        let config = config.ok_or_else(no_routing_config)?;
+        let id = AccountId::new(account).ok();
+        let account = id.and_then(|id| config.channel_accounts.get(&id));
+        Ok(account.map(|account| account.residency.clone()))
+    }
+
+    /// Checks and stores the file that an upload grant describes.
+    pub(crate) async fn store(&self, grant: &Grant, bytes: Bytes) -> Result<Attachment, Refusal> {
+        let settings = self.settings()?;
+        settings.check_size(bytes.len() as u64)?;
+        let (env, sample) = (&self.context.env, bytes.clone());
+        let file_type = env.compute.run(move || content::detect(&sample)).await;
+        let allowed = &settings.allowed_types;
+        let file_type = file_type
+            .filter(|found| allowed.iter().any(|name| name == found.media_type))
+            .ok_or_else(|| refusal(ErrorReason::NotAllowed, "this type of file is not allowed"))?;
+        let owner = grant.owner.clone().unwrap_or_default();
+        let unknown = || refusal(ErrorReason::AccountNotFound, "the account does not exist");
+        let residency = self.residency(&owner.account)?.ok_or_else(unknown)?;
+        let cell = *owner.cells.first().ok_or_else(unknown)?;
+        let mut new = File {
+            owner: owner.hash,
+            sha256: model::content_hash(env, &bytes).await,
+            account: owner.account,
+            name: content::safe_name(&grant.name, file_type),
+            content_type: file_type.media_type.to_owned(),
+            size_bytes: bytes.len() as u64,
+            in_bucket: self.bucket.is_within(&residency),
+            is_unclaimed: grant.is_unclaimed,
+            expires_wall_ms: self.now_ms() + INCOMPLETE_MS,
+            ..File::default()
+        };
+        new.blob = model::new_blob(cell, &new, env.random.next_u64());
+        // A repeated upload writes the bytes again, which also replaces copies that were lost.
+        let mut file = self.reserve(cell, &new, grant.is_anonymous).await?;
+        match file.in_bucket {
+            true => self.bucket.put(&file.blob, bytes).await?,
+            false => file.holders = self.replicate(&file, &residency, &bytes, &[]).await?,
+        }
+        file.is_unclaimed = grant.is_unclaimed;
+        self.complete(cell, &file).await?;
+        Ok(new.to_attachment())
+    }
+
+    /// Returns the record of this content, after creating it if the quotas allow that.
+    async fn reserve(&self, cell: u32, new: &File, is_anonymous: bool) -> Result<File, Refusal> {
+        let store = &self.context.store;
+        for _ in 0..ATTEMPTS_MAX {
+            let owned = self.owned(cell, &new.owner).await?;
+            if let Some(same) = owned.iter().find(|file| file.value.sha256 == new.sha256) {
+                return Ok(same.value.clone());
+            }
+            let quota = match is_anonymous {
+                true => Quota::ANONYMOUS_OWNER,
+                false => Quota::OWNER,
+            };
+            let unclaimed = owned.iter().filter(|file| file.value.is_unclaimed);
+            if !quota.admits(owned.iter(), new)
+                || (new.is_unclaimed && !Quota::OWNER_UNCLAIMED.admits(unclaimed, new))
+            {
+                let message = "the customer has reached the limit for stored files";
+                return Err(refusal(ErrorReason::NotAllowed, message));
+            }
+            if new.is_unclaimed {
+                let scan = Scan::prefix(File::KIND, Order::IndexKey, UNCLAIMED);
+                let all = store.scan::<File>(cell, scan).await?.items;
+                if !Quota::CELL_UNCLAIMED.admits(all.iter(), new) {
+                    let what = "files without a conversation";
+                    return Err(exhausted(what, Quota::CELL_UNCLAIMED.files));
+                }
+            }
+            let mut writes = Transaction::default();
+            writes.create(new);
+            if store.commit(cell, writes).await?.is_some() {
+                return Ok(new.clone());
+            }
+        }
+        Err(conflict())
+    }
+
+    /// Records that a file's bytes are durable, and starts its retention.
+    async fn complete(&self, cell: u32, written: &File) -> Result<(), Refusal> {
+        let store = &self.context.store;
+        for _ in 0..ATTEMPTS_MAX {
+            let mut writes = Transaction::default();
+            let found = store.get::<File>(cell, &written.id()).await?;
+            let Some(found) = found.filter(|found| found.value.blob == written.blob) else {
+                // The file expired or was erased during the upload.
+                writes.put(&written.removal(self.now_ms()));
+                store.commit(cell, writes).await?;
+                break;
+            };
+            let mut file = found.value.clone();
+            let holders = BTreeSet::from_iter(file.holders.iter().chain(&written.holders));
+            file.holders = holders.into_iter().cloned().collect();
+            file.is_complete = true;
+            file.is_unclaimed &= written.is_unclaimed;
+            file.expires_wall_ms = file.expires_wall_ms.max(self.expiry(file.is_unclaimed)?);
+            writes.update(&found, &file);
+            if store.commit(cell, writes).await?.is_some() {
+                return Ok(());
+            }
+        }
+        Err(conflict())
+    }
+
+    fn expiry(&self, is_unclaimed: bool) -> Result<u64, Refusal> {
+        let lifetime_ms = match is_unclaimed {
+            true => UNCLAIMED_MS,
+            false => u64::from(self.settings()?.retention_days) * DAY_MS,
+        };
+        Ok(self.now_ms() + lifetime_ms)
+    }
+
+    /// Gives the normal retention to the unclaimed files of an owner who has a conversation.
+    pub(crate) async fn claim(&self, cell: u32, owner: &str) -> Result<(), Refusal> {
+        let expiry = self.expiry(false)?;
+        self.change_owned(cell, owner, |writes, found| {
+            let mut file = found.value.clone();
+            if std::mem::take(&mut file.is_unclaimed) {
+                if file.is_complete {
+                    file.expires_wall_ms = expiry;
+                }
+                writes.update(found, &file);
+            }
+        })
+        .await
+    }
+
+    /// Commits the writes that `change` adds for each of an owner's files.
+    async fn change_owned(
+        &self,
+        cell: u32,
+        owner: &str,
+        change: impl Fn(&mut Transaction, &Stored<File>),
+    ) -> Result<(), Refusal> {
+        for _ in 0..ATTEMPTS_MAX {
+            let mut writes = Transaction::default();
+            for file in &self.owned(cell, owner).await? {
+                change(&mut writes, file);
+            }
+            if writes.is_empty() || self.context.store.commit(cell, writes).await?.is_some() {
+                return Ok(());
+            }
+        }
+        Err(conflict())
+    }
+
+    /// Returns an owner's records in one cell. The quota keeps them within one page.
+    async fn owned(&self, cell: u32, owner: &str) -> Result<Vec<Stored<File>>, Refusal> {
+        let scan = Scan::prefix(File::KIND, Order::Id, &model::file_id(owner, ""));
+        Ok(self.context.store.scan(cell, scan).await?.items)
+    }
+
+    /// Returns a stored file's cell and record.
+    pub(crate) async fn find(&self, owner: &Owner, id: &str) -> Result<(u32, File), Refusal> {
+        if id.len() != 64 || !id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            let problem = "must have 64 hexadecimal digits";
+            return Err(field_invalid("attachment_id", problem));
+        }
+        let key = model::file_id(&owner.hash, id);
+        for &cell in &owner.cells {
+            let found = self.context.store.get::<File>(cell, &key).await?;
+            if let Some(found) = found.filter(|found| self.is_available(&found.value)) {
+                return Ok((cell, found.value));
+            }
+        }
+        Err(not_found(File::KIND, id))
+    }
+
+    fn is_available(&self, file: &File) -> bool {
+        file.is_complete && self.now_ms() < file.expires_wall_ms
+    }
+}
+
+#[async_trait::async_trait]
+impl Files for Attachments {
+    fn size_bytes_max(&self) -> u64 {
+        self.settings().map_or(0, |found| found.size_bytes_max)
+    }
+
+    async fn put(&self, owner: &Address, name: &str, bytes: Bytes) -> Result<Attachment, Refusal> {
+        let grant = Grant {
+            owner: Some(self.uploading_owner(owner)?),
+            name: name.to_owned(),
+            ..Grant::default()
+        };
+        self.store(&grant, bytes).await
+    }
+
+    async fn get(&self, owner: &Address, id: &str) -> Result<(Attachment, Bytes), Refusal> {
+        let (_, file) = self.find(&self.owner(owner)?, id).await?;
+        Ok((file.to_attachment(), self.fetch(&file).await?))
+    }
+
+    fn url(&self, owner: &Address, id: &str, ttl_ms: u64) -> Result<String, Refusal> {
+        let nodes = self.context.cluster.nodes();
+        let own = (nodes.iter()).find(|node| node.name == self.context.node_name);
+        let origin = &own.ok_or_else(no_routing_config)?.public_url;
+        let path = self.sign(&Grant {
+            owner: Some(self.owner(owner)?),
+            expires_wall_ms: self.now_ms().saturating_add(ttl_ms),
+            attachment_id: id.to_owned(),
+            ..Grant::default()
+        });
+        Ok(format!("{}{path}", origin.trim_end_matches('/')))
+    }
+}
+
+#[async_trait::async_trait]
+impl PersonalData for Attachments {
+    async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
+        let owner = self.owner(&subject.identity)?;
+        let mut exported = Vec::new();
+        for &cell in &owner.cells {
+            let owned = self.owned(cell, &owner.hash).await?.into_iter();
+            for file in owned.filter(|file| self.is_available(&file.value)) {
+                let mut value = crate::routes::to_json(&file.value.to_attachment());
+                let url = self.url(&subject.identity, &file.value.sha256, EXPORT_URL_MS)?;
+                value["url"] = json!(url);
+                exported.push((File::KIND, value));
+            }
+        }
+        Ok(exported)
+    }
+
+    async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
+        let (owner, now_ms) = (self.owner(&subject.identity)?, self.now_ms());
+        for &cell in &owner.cells {
+            let delete = |writes: &mut Transaction, file: &Stored<File>| {
+                model::delete(writes, file, now_ms);
+            };
+            self.change_owned(cell, &owner.hash, delete).await?;
+        }
+        Ok(())
+    }
+}

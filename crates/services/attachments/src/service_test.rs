@@ -1,0 +1,453 @@
+//! Tests of three nodes at three sites that share their record stores.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, to_bytes};
+use axum::http::{Request, Response};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use platform::memory::ManualClock;
+use proto_api::rpc::{Rpc, decode_response};
+use proto_api::v1::{
+    Attachment, ConversationSummary, ErrorReason, GetConversationRequest, GetConversationResponse,
+    GetTranscriptRequest, GetTranscriptResponse, Principal, Refusal, Role,
+};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{not_leader, refusal};
+use requests::methods::Handlers;
+use service_kit::testing::{self, MemoryStore};
+use service_kit::{
+    Address, ClusterNode, ClusterView, DataSubject, Dispatcher, Event, Files, PeerHandler, Peers,
+    PersonalData, Registry, Runner, principal,
+};
+use tokio::time::sleep;
+use tower::ServiceExt as _;
+use types::ids::{AccountId, SiteId};
+use types::routing_config::{Residency, RoutingConfig};
+
+use crate::files::UNCLAIMED_MS;
+use crate::{Attachments, handlers, routes, settings, v1};
+
+const SITES: [&str; 3] = ["fra", "iad", "sha"];
+const ACCOUNT: &str = "web-us";
+/// The conversation of the customer `ann`.
+const CONVERSATION: &str = "c1-7";
+
+/// The cluster's state. Each node is named after its site.
+struct World {
+    config: Mutex<Arc<RoutingConfig>>,
+    nodes: Mutex<Vec<ClusterNode>>,
+    running: Mutex<BTreeMap<String, Arc<Attachments>>>,
+}
+
+impl ClusterView for World {
+    fn routing_config(&self) -> Option<Arc<RoutingConfig>> {
+        Some(self.config.lock().clone())
+    }
+
+    fn first_cell(&self) -> Option<u32> {
+        Some(1)
+    }
+
+    fn cell_for_customer(&self, _: &str, _: &str) -> Result<u32, Refusal> {
+        Ok(1)
+    }
+
+    fn previous_cells(&self, _: &str) -> Vec<u32> {
+        Vec::new()
+    }
+
+    fn nodes(&self) -> Vec<ClusterNode> {
+        self.nodes.lock().clone()
+    }
+}
+
+#[async_trait::async_trait]
+impl Peers for World {
+    fn serve(&self, _: &'static str, _: &Arc<dyn PeerHandler>) {}
+
+    async fn call(
+        &self,
+        node: &str,
+        _: &'static str,
+        request: Bytes,
+        _: Duration,
+    ) -> Result<Bytes, Refusal> {
+        assert!(request.len() <= service_kit::PEER_PAYLOAD_BYTES_MAX);
+        let node = self.running.lock().get(node).cloned();
+        node.ok_or_else(|| not_leader(None))?.handle(request).await
+    }
+}
+
+struct Cluster {
+    world: Arc<World>,
+    nodes: Vec<Arc<Attachments>>,
+    memory: Arc<MemoryStore>,
+    clock: ManualClock,
+    _engine: Arc<dyn Dispatcher>,
+}
+
+fn engine(handlers: &mut Handlers<()>) {
+    handlers.add::<GetTranscriptRequest>(|(), _, call| {
+        Box::pin(async {
+            match principal(call)?.name.as_str() {
+                "ann" => Ok(GetTranscriptResponse::default()),
+                _ => Err(refusal(ErrorReason::ConversationNotFound, "not found")),
+            }
+        })
+    });
+    handlers.add::<GetConversationRequest>(|(), _, _| {
+        let found = GetConversationResponse {
+            conversation: Some(ConversationSummary {
+                account: ACCOUNT.to_owned(),
+                customer: "ann".to_owned(),
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+        Box::pin(async { Ok(found) })
+    });
+}
+
+fn owner(customer: &str) -> Address {
+    Address {
+        account: ACCOUNT.to_owned(),
+        customer: customer.to_owned(),
+    }
+}
+
+/// Returns a PNG file that takes several chunks.
+fn picture() -> Bytes {
+    [&b"\x89PNG\r\n\x1a\n"[..], &vec![7; 600_000]]
+        .concat()
+        .into()
+}
+
+impl Cluster {
+    fn start() -> Self {
+        Self::with(config::Config::default())
+    }
+
+    fn with(config: config::Config) -> Self {
+        let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+        env.clock = Arc::new(clock.clone());
+        let (shared, memory) = testing::context(env, config);
+        let routing = codec::routing_toml::parse(include_str!("../../../../deploy/routing.toml"));
+        let node = |site: &str| ClusterNode {
+            name: site.to_owned(),
+            site: site.to_owned(),
+            is_reachable: true,
+            ..ClusterNode::default()
+        };
+        let world = Arc::new(World {
+            config: Mutex::new(Arc::new(routing.unwrap())),
+            nodes: Mutex::new(SITES.map(node).into()),
+            running: Mutex::default(),
+        });
+        let start = |site: &str| {
+            let mut context = shared.clone();
+            (context.node_name, context.site) = (site.to_owned(), site.to_owned());
+            (context.cluster, context.peers) = (world.clone(), world.clone());
+            context.data_dir = format!("/{site}").into();
+            let mut registry = Registry::default();
+            let service = crate::start(&context, &mut registry);
+            if site == SITES[0] {
+                Runner::start(&context, registry.workers, registry.timers);
+            }
+            (world.running.lock()).insert(site.to_owned(), service.clone());
+            service
+        };
+        Self {
+            nodes: SITES.map(start).into(),
+            _engine: testing::serve_api(&shared, Handlers::new(&[engine]), ()),
+            world,
+            memory,
+            clock,
+        }
+    }
+
+    /// Restricts the account to these sites.
+    fn restrict(&self, sites: &[&str]) {
+        let mut config = self.world.config.lock();
+        let accounts = &mut Arc::make_mut(&mut config).channel_accounts;
+        let account = accounts.get_mut(&AccountId::new(ACCOUNT).unwrap()).unwrap();
+        let sites = sites.iter().map(|site| SiteId::new(site).unwrap());
+        account.residency = Residency::restricted_to(sites.collect());
+    }
+
+    /// Returns the number of files on each node's disk.
+    async fn copies(&self) -> Vec<usize> {
+        let mut copies = Vec::new();
+        for node in &self.nodes {
+            let dir = node.context.data_dir.join("attachments");
+            let names = node.context.env.disk.list(&dir).await;
+            copies.push(names.unwrap_or_default().len());
+        }
+        copies
+    }
+
+    async fn put(&self, node: usize) -> Result<Attachment, Refusal> {
+        self.nodes[node]
+            .put(&owner("ann"), "a.png", picture())
+            .await
+    }
+
+    async fn call<R: Rpc>(&self, who: (Role, &str), request: R) -> Result<R::Response, Refusal> {
+        let mut call = ForwardCall::new(&request);
+        call.principal = Some(Box::new(Principal {
+            role: who.0.into(),
+            name: who.1.to_owned(),
+            account: ACCOUNT.to_owned(),
+            ..Principal::default()
+        }));
+        let handlers = Handlers::new(&[handlers::declare, settings::declare]);
+        decode_response(handlers.call(&self.nodes[0], &call).await)
+    }
+
+    /// Returns the path for an upload by a visitor who names no conversation.
+    async fn upload_path(&self, visitor: &str, name: &str, size: usize) -> String {
+        let request = v1::CreateUploadRequest {
+            conversation_id: String::new(),
+            name: name.to_owned(),
+            size_bytes: size as u64,
+        };
+        let created = self.call((Role::Customer, visitor), request).await;
+        created.unwrap().path
+    }
+
+    async fn http(&self, method: &str, path: &str, body: &[u8]) -> Response<Bytes> {
+        let request = Request::builder().method(method).uri(path);
+        let request = request.body(Body::from(body.to_vec())).unwrap();
+        let response = routes::router(self.nodes[1].clone()).oneshot(request).await;
+        let (head, body) = response.unwrap().into_parts();
+        Response::from_parts(head, to_bytes(body, usize::MAX).await.unwrap())
+    }
+
+    /// Uploads a file as a visitor, and returns the response's JSON.
+    async fn upload(&self, visitor: &str, name: &str, body: &[u8]) -> serde_json::Value {
+        let path = self.upload_path(visitor, name, body.len()).await;
+        serde_json::from_slice(self.http("PUT", &path, body).await.body()).unwrap()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn markup_is_served_as_inert_text_and_only_to_its_owner() {
+    let cluster = Cluster::start();
+    let stored = cluster.upload("ann", "页.html", b"<script>").await;
+    assert_eq!(stored["name"], "页.html.txt");
+    let id = stored["id"].as_str().unwrap();
+    let request = v1::GetDownloadRequest {
+        conversation_id: CONVERSATION.to_owned(),
+        attachment_id: id.to_owned(),
+    };
+    let refused = cluster.call((Role::Customer, "eve"), request.clone()).await;
+    assert_eq!(
+        refused.unwrap_err().reason(),
+        ErrorReason::ConversationNotFound
+    );
+    let refused = cluster.nodes[0].get(&owner("eve"), id).await.unwrap_err();
+    assert_eq!(refused.reason(), ErrorReason::NotFound);
+
+    let found = cluster
+        .call((Role::Customer, "ann"), request)
+        .await
+        .unwrap();
+    let response = cluster.http("GET", &found.path, b"").await;
+    assert_eq!(response.body(), "<script>");
+    let headers = response.headers();
+    assert_eq!(headers["content-type"], "text/plain; charset=utf-8");
+    assert_eq!(
+        headers["content-security-policy"],
+        "sandbox; default-src 'none'"
+    );
+    let disposition = "attachment; filename*=UTF-8''%E9%A1%B5.html.txt";
+    assert_eq!(headers["content-disposition"], disposition);
+    assert_eq!(cluster.http("PUT", &found.path, b"").await.status(), 403);
+}
+
+#[tokio::test(start_paused = true)]
+async fn bad_uploads_are_refused_and_store_nothing() {
+    let cluster = Cluster::start();
+    let renamed = cluster.upload("ann", "cat.png", b"MZ\x90\0").await;
+    assert_eq!(renamed["reason"], "NOT_ALLOWED");
+    let path = cluster.upload_path("ann", "a.txt", 4).await;
+    let reason = async |path: &str, body: &[u8]| {
+        cluster.http("PUT", path, body).await.headers()["antiphon-reason"].clone()
+    };
+    assert_eq!(reason(&path, b"abc").await, "FIELD_INVALID");
+    assert_eq!(reason(&path, b"abcde").await, "FIELD_INVALID");
+    assert_eq!(
+        reason(&format!("{path}AAAA"), b"abcd").await,
+        "PERMISSION_DENIED"
+    );
+    cluster.clock.advance_ms(600_000);
+    assert_eq!(reason(&path, b"abcd").await, "TOKEN_EXPIRED");
+    assert_eq!(cluster.copies().await, [0, 0, 0]);
+
+    for (who, size_bytes, reason) in [
+        (
+            (Role::Customer, "ann"),
+            11 << 20,
+            ErrorReason::MessageTooLarge,
+        ),
+        (
+            (Role::Customer, "eve"),
+            1,
+            ErrorReason::ConversationNotFound,
+        ),
+        ((Role::Agent, "max"), 1, ErrorReason::PermissionDenied),
+    ] {
+        let request = v1::CreateUploadRequest {
+            conversation_id: CONVERSATION.to_owned(),
+            name: String::new(),
+            size_bytes,
+        };
+        assert_eq!(
+            cluster.call(who, request).await.unwrap_err().reason(),
+            reason
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn settings_limit_the_types_and_never_allow_html() {
+    let cluster = Cluster::start();
+    let set = |media_type: &str| v1::SetAttachmentSettingsRequest {
+        request_id: "r1".to_owned(),
+        settings: Some(v1::AttachmentSettings {
+            size_bytes_max: 1 << 20,
+            allowed_types: vec![media_type.to_owned()],
+            retention_days: 1,
+        }),
+        revision: 0,
+    };
+    let admin = (Role::Admin, "root");
+    let refused = cluster.call(admin, set("text/html")).await.unwrap_err();
+    assert_eq!(refused.reason(), ErrorReason::FieldInvalid);
+    cluster.call(admin, set("application/pdf")).await.unwrap();
+    assert_eq!(
+        cluster.put(0).await.unwrap_err().reason(),
+        ErrorReason::NotAllowed
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn upload_needs_two_sites_of_the_residency_and_other_sites_only_relay() {
+    let cluster = Cluster::start();
+    cluster.restrict(&["iad", "sha"]);
+    let sha = cluster.world.running.lock().remove("sha").unwrap();
+    assert!(cluster.put(0).await.unwrap_err().retry_after_ms > 0);
+    cluster.world.running.lock().insert("sha".to_owned(), sha);
+    let stored = cluster.put(0).await.unwrap();
+    assert_eq!(cluster.put(0).await.unwrap(), stored);
+    cluster.world.running.lock().remove("iad");
+    let read = cluster.nodes[0].get(&owner("ann"), &stored.id).await;
+    assert!(read.unwrap() == (stored, picture()));
+    assert_eq!(cluster.copies().await, [0, 1, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn full_nodes_refuse_uploads() {
+    let mut config = config::Config::default();
+    config.attachments.local_quota_mib = 0;
+    let cluster = Cluster::with(config);
+    assert!(cluster.put(0).await.unwrap_err().retry_after_ms > 0);
+    assert_eq!(cluster.copies().await, [0, 0, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn sweep_replaces_a_damaged_copy_and_the_copy_of_a_removed_site() {
+    let cluster = Cluster::start();
+    cluster.restrict(&["fra", "iad"]);
+    let stored = cluster.put(0).await.unwrap();
+    let [fra, iad, _] = &cluster.nodes[..] else {
+        panic!("expected three nodes");
+    };
+    let blob = fra.local.blobs().await.unwrap().remove(0);
+    let path = fra.context.data_dir.join("attachments").join(blob);
+    let options = platform::OpenFileOptions {
+        create: platform::CreateMode::Never,
+        queue: platform::DiskQueue::Bulk,
+    };
+    let file = fra.context.env.disk.open(&path, options).await.unwrap();
+    file.write_at(100, "damage".into()).await.unwrap();
+    assert!(fra.get(&owner("ann"), &stored.id).await.unwrap().1 == picture());
+    assert_eq!(cluster.copies().await, [0, 1, 0]);
+    iad.sweep().await.unwrap();
+    assert_eq!(cluster.copies().await, [1, 1, 0]);
+
+    cluster.restrict(&[]);
+    cluster.world.nodes.lock().retain(|node| node.name != "iad");
+    fra.sweep().await.unwrap();
+    assert_eq!(cluster.copies().await[2], 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn erasure_reaches_a_holder_that_was_down_and_spares_other_owners() {
+    let cluster = Cluster::start();
+    cluster.restrict(&["fra", "iad"]);
+    let (fra, iad) = (&cluster.nodes[0], &cluster.nodes[1]);
+    let stored = cluster.put(0).await.unwrap();
+    fra.put(&owner("bob"), "b.png", picture()).await.unwrap();
+    let subject = DataSubject {
+        identity: owner("ann"),
+        conversation_ids: Vec::new(),
+    };
+    assert_eq!(fra.export(&subject).await.unwrap()[0].1["name"], "a.png");
+    cluster.world.running.lock().remove("iad");
+    fra.erase(&subject).await.unwrap();
+    assert!(fra.export(&subject).await.unwrap().is_empty());
+    sleep(Duration::from_secs(5)).await;
+    assert_eq!(cluster.copies().await, [1, 2, 0]);
+
+    // A sweep that cannot read the records deletes nothing.
+    cluster.memory.groups[1].set_quorum(false);
+    iad.sweep().await.unwrap();
+    assert_eq!(cluster.copies().await, [1, 2, 0]);
+    cluster.memory.groups[1].set_quorum(true);
+    sleep(Duration::from_secs(60)).await;
+    assert_eq!(cluster.copies().await, [1, 1, 0]);
+    iad.get(&owner("bob"), &stored.id).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn files_without_a_conversation_are_few_and_expire_unless_one_opens() {
+    let cluster = Cluster::start();
+    let (fra, now_ms) = (&cluster.nodes[0], cluster.nodes[0].now_ms());
+    for count in 0..=10 {
+        let stored = cluster
+            .upload("eve", "", count.to_string().as_bytes())
+            .await;
+        assert_eq!(stored["reason"] == "NOT_ALLOWED", count == 10);
+    }
+    cluster.upload("ann", "", b"receipt").await;
+    let opened = Event {
+        kind: "conversation.opened".to_owned(),
+        subject: CONVERSATION.to_owned(),
+        data: vec![("account".to_owned(), ACCOUNT.to_owned())],
+        ..Event::default()
+    };
+    cluster.memory.groups[1].append_event(opened, now_ms);
+    sleep(Duration::from_secs(5)).await;
+    cluster.clock.advance_ms(UNCLAIMED_MS);
+    sleep(Duration::from_secs(5)).await;
+    assert_eq!(cluster.copies().await.iter().sum::<usize>(), 2);
+    let subject = DataSubject {
+        identity: owner("ann"),
+        conversation_ids: Vec::new(),
+    };
+    assert_eq!(fra.export(&subject).await.unwrap().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn account_whose_residency_excludes_the_bucket_uses_local_files() {
+    let mut config = config::Config::default();
+    config.attachments.bucket = "s3://files".to_owned();
+    config.attachments.bucket_sites = vec!["sha".to_owned()];
+    let cluster = Cluster::with(config);
+    cluster.restrict(&["fra", "iad"]);
+    cluster.put(0).await.unwrap();
+    assert_eq!(cluster.copies().await, [1, 1, 0]);
+}

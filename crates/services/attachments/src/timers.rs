@@ -1,0 +1,130 @@
+//! Expires files, deletes their bytes, and keeps the files of customers who start a conversation.
+
+use std::sync::Arc;
+
+use proto_api::v1::{GetConversationRequest, Refusal};
+use records::Record;
+use service_kit::{Entity, FeedEvent, Registry, Snapshot, Stored, Timer, Transaction, Worker};
+
+use crate::handlers::owner_of;
+use crate::model::{self, UNCLAIMED};
+use crate::stored::peer_request::Operation;
+use crate::stored::{Claim, File, Removal};
+use crate::{Attachments, MINUTE_MS};
+
+/// The events after which a conversation's customer has no unclaimed files.
+const CLAIMING_EVENTS: [&str; 4] = [
+    "conversation.opened",
+    "conversation.assigned",
+    "conversation.closed",
+    "conversation.abandoned",
+];
+
+pub(crate) fn register(service: &Arc<Attachments>, registry: &mut Registry) {
+    registry.workers.push(Arc::new(ClaimScheduler));
+    registry.timers.push(Arc::new(Claims(service.clone())));
+    registry.timers.push(Arc::new(Expiry(service.clone())));
+    registry.timers.push(Arc::new(Removals(service.clone())));
+}
+
+/// Schedules a claim for each conversation on an account that has unclaimed files. Events do not
+/// name the customer, so a timer looks them up.
+struct ClaimScheduler;
+
+impl Worker for ClaimScheduler {
+    fn name(&self) -> &'static str {
+        "attachments"
+    }
+
+    fn handle(
+        &self,
+        _group: u32,
+        records: &Snapshot,
+        entry: &FeedEvent,
+        writes: &mut Transaction,
+    ) -> Result<(), Refusal> {
+        let event = &entry.event;
+        if CLAIMING_EVENTS.contains(&event.kind.as_str())
+            && let Some((_, account)) = event.data.iter().find(|(name, _)| name == "account")
+            && (records.find::<File>(&format!("{UNCLAIMED}{account}"))?).is_some()
+        {
+            writes.overwrite(&Claim {
+                conversation_id: event.subject.clone(),
+                due_wall_ms: entry.wall_ms.max(1),
+            });
+        }
+        Ok(())
+    }
+}
+
+struct Claims(Arc<Attachments>);
+
+#[async_trait::async_trait]
+impl Timer for Claims {
+    fn kind(&self) -> &'static str {
+        Claim::KIND
+    }
+
+    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
+        let (due, context) = (Stored::<Claim>::decode(due)?, &self.0.context);
+        let request = GetConversationRequest {
+            conversation_id: due.value.id(),
+        };
+        let found = match context.api.call_as_system(&request).await {
+            Ok(found) => found.conversation,
+            Err(refused) if refused.retry_after_ms > 0 => return Err(refused),
+            Err(_) => None,
+        };
+        if let Some(conversation) = found {
+            let owner = model::owner_hash(&owner_of(&conversation));
+            self.0.claim(group, &owner).await?;
+        }
+        let mut writes = Transaction::default();
+        writes.require_unchanged(&due);
+        writes.delete::<Claim>(&request.conversation_id);
+        context.store.commit(group, writes).await.map(drop)
+    }
+}
+
+struct Expiry(Arc<Attachments>);
+
+#[async_trait::async_trait]
+impl Timer for Expiry {
+    fn kind(&self) -> &'static str {
+        File::KIND
+    }
+
+    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
+        let mut writes = Transaction::default();
+        model::delete(&mut writes, &Stored::decode(due)?, self.0.now_ms());
+        self.0.context.store.commit(group, writes).await.map(drop)
+    }
+}
+
+struct Removals(Arc<Attachments>);
+
+#[async_trait::async_trait]
+impl Timer for Removals {
+    fn kind(&self) -> &'static str {
+        Removal::KIND
+    }
+
+    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
+        let (due, service) = (Stored::<Removal>::decode(due)?, &self.0);
+        let mut removal = due.value.clone();
+        for node in &removal.holders {
+            // A holder that misses this call deletes the file in its next sweep.
+            let remove = Operation::Remove(removal.blob.clone());
+            service.call(node, remove).await.ok();
+        }
+        let mut writes = Transaction::default();
+        writes.require_unchanged(&due);
+        if removal.in_bucket && service.bucket.remove(&removal.blob).await.is_err() {
+            removal.due_wall_ms = service.now_ms() + 10 * MINUTE_MS;
+            writes.put(&removal);
+        } else {
+            writes.delete::<Removal>(&removal.blob);
+        }
+        service.context.store.commit(group, writes).await.map(drop)
+    }
+}

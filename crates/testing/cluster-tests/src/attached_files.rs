@@ -1,0 +1,76 @@
+//! Tests of files in conversations, through the API port.
+
+use attachments::v1::{CreateUploadRequest, GetDownloadRequest};
+use auth::v1::CreateVisitorTokenRequest;
+use bytes::Bytes;
+use client::api::{GetStatusResponse, OpenRequest, SiteState};
+use http_body_util::{BodyExt, Full};
+use hyper_util::rt::TokioIo;
+use platform::{Env, memory};
+
+use crate::conversations::{anonymous_client_of, client_of, formed};
+use crate::dev_cluster::status_until;
+use crate::sites::site_state;
+
+/// Sends a request that must succeed, and returns the response's body.
+async fn transfer(env: &Env, address: &str, (method, path): (&str, &str), body: Bytes) -> Bytes {
+    let connection = TokioIo::new(env.network.dial(address).await.unwrap());
+    let handshake = hyper::client::conn::http1::handshake(connection);
+    let (mut sender, driving) = handshake.await.unwrap();
+    let driving = async { drop(driving.await) };
+    env.edge.spawn("http", driving).detach();
+    let request = http::Request::builder().method(method).uri(path);
+    let request = request.header("host", address).body(Full::new(body));
+    let response = sender.send_request(request.unwrap()).await.unwrap();
+    let status = response.status();
+    let body = response.into_body().collect().await.unwrap().to_bytes();
+    assert_eq!(status, 200, "{body:?}");
+    body
+}
+
+#[tokio::test(start_paused = true)]
+async fn file_survives_the_loss_of_the_site_that_received_it() {
+    let env = memory::env(381);
+    let dev = formed(&env, false).await;
+    let addresses = dev.api_addresses();
+    let anonymous = anonymous_client_of(&env, &addresses);
+    let request = CreateVisitorTokenRequest {
+        account: "web-us".to_owned(),
+        ..CreateVisitorTokenRequest::default()
+    };
+    let token = anonymous.call(request).await.unwrap().token;
+    let visitor = anonymous.with_token(&token).unwrap();
+    let request = OpenRequest {
+        language: "en".to_owned(),
+        text: "the parcel is damaged".to_owned(),
+        ..OpenRequest::default()
+    };
+    let opened = visitor.customer().open(request).await.unwrap();
+
+    let picture = Bytes::from([&b"\x89PNG\r\n\x1a\n"[..], &vec![7; 600_000]].concat());
+    let request = CreateUploadRequest {
+        conversation_id: opened.conversation_id.clone(),
+        name: "parcel.png".to_owned(),
+        size_bytes: picture.len() as u64,
+    };
+    let path = visitor.call(request).await.unwrap().path;
+    let stored = transfer(&env, &addresses[0], ("PUT", &path), picture.clone()).await;
+    let stored: serde_json::Value = serde_json::from_slice(&stored).unwrap();
+    assert_eq!(stored["contentType"], "image/png");
+
+    dev.nodes()[0].kill().await;
+    let is_lost = |status: &GetStatusResponse| site_state(status, "sha") == SiteState::Down;
+    status_until(&env, &dev.nodes()[1], is_lost).await;
+    let request = GetDownloadRequest {
+        conversation_id: opened.conversation_id,
+        attachment_id: stored["id"].as_str().unwrap().to_owned(),
+    };
+    let admin = client_of(&env, &addresses[1..]);
+    let path = admin.call(request).await.unwrap().path;
+    for address in &addresses[1..] {
+        assert!(transfer(&env, address, ("GET", &path), Bytes::new()).await == picture);
+    }
+    for node in &dev.nodes()[1..] {
+        node.kill().await;
+    }
+}
