@@ -338,7 +338,13 @@ fn format_item(item: &api::TranscriptItem) -> String {
     let text = match &item.content {
         Some(api::transcript_item::Content::Message(message)) => {
             let author = format_author(message.author.as_ref());
-            format!("{author}: {}", message.text)
+            let files = message.attachments.iter().map(|file| {
+                let (name, kind, bytes) = (&file.name, &file.content_type, file.size_bytes);
+                format!("[file: {name}, {kind}, {bytes} bytes]")
+            });
+            let text = Some(message.text.clone()).filter(|text| !text.is_empty());
+            let parts: Vec<String> = text.into_iter().chain(files).collect();
+            format!("{author}: {}", parts.join(" "))
         }
         Some(api::transcript_item::Content::Change(change)) => {
             format!("-- {}", explain::describe_change(change))

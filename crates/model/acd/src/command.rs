@@ -25,6 +25,10 @@ use crate::cell_selection::CellSelection;
 use crate::checkpoint::ChainHashes;
 use crate::cross_cell::{RemoteAgentCriteria, ReservationOutcome, ReservationReply};
 
+mod asynchronous;
+
+pub use asynchronous::{KeepWaiting, OutOfHours, PostNotice};
+
 /// One entry in a cell's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
@@ -74,6 +78,10 @@ pub enum Command {
     Rate(Rate),
     /// Hands a conversation from a bot to human agents.
     HandOff(HandOff),
+    /// Makes a conversation asynchronous, so that it is never abandoned for lack of a stream.
+    KeepWaiting(KeepWaiting),
+    /// Adds a system notice to a conversation.
+    PostNotice(PostNotice),
     /// Signs an agent in, or adds or reconnects a device to their session.
     LogIn(LogIn),
     /// Signs an agent out, or removes one device from their session.
@@ -187,6 +195,8 @@ impl Command {
             Self::Close(action) => Some(action.conversation),
             Self::Rate(action) => Some(action.conversation),
             Self::HandOff(action) => Some(action.conversation),
+            Self::KeepWaiting(action) => Some(action.conversation),
+            Self::PostNotice(action) => Some(action.conversation),
             Self::Note(action) => Some(action.conversation),
             Self::Hold(action) | Self::Resume(action) | Self::FinishWrapUp(action) => {
                 Some(action.conversation)
@@ -595,6 +605,10 @@ pub struct Open {
     pub bot_first: bool,
     /// Whether the conversation is test traffic. Ignored if the customer has an open conversation.
     pub synthetic: bool,
+    /// Whether the customer does not stay connected. Also applies to an open conversation.
+    pub asynchronous: bool,
+    /// The agent in whose personal queue a new conversation waits, if any.
+    pub agent: Option<Box<AgentTarget>>,
     /// The customer's first message, if any.
     pub body: Option<Body>,
     /// When the message was written according to the client, in Unix milliseconds, or 0 if unknown.
@@ -642,6 +656,8 @@ impl Open {
             boost_ms: 0,
             bot_first: false,
             synthetic: false,
+            asynchronous: false,
+            agent: None,
             body: None,
             sent_ms: 0,
             instance: None,
@@ -687,15 +703,6 @@ pub struct RoutingHookResult {
     pub boost_ms: u64,
 }
 
-/// Identifies a queue that is outside its opening hours.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OutOfHours {
-    /// The closed queue.
-    pub queue: QueueId,
-    /// When the queue next opens, in Unix milliseconds, or 0 if it does not open within a year.
-    pub opens_wall_ms: u64,
-}
-
 /// Omits the customer's key and name.
 impl fmt::Debug for Open {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -726,8 +733,8 @@ pub struct AgentTarget {
     pub agent: AgentId,
     /// Whether the conversation waits in the agent's personal queue until they are available.
     pub wait: bool,
-    /// The agent's cell, if the agent is remote. That cell has confirmed that the agent can take
-    /// the conversation.
+    /// The agent's cell, if the agent is remote. Except in an `Open`, that cell has confirmed that
+    /// the agent can take the conversation.
     pub cell: Option<CellId>,
     /// Whether a supervisor is taking the conversation over for their own agent, who then need not
     /// be ready or skilled. Set only on a transfer that does not wait.

@@ -80,6 +80,10 @@ pub struct Conversation {
     /// Whether the conversation is test traffic, which is routed normally but does not count toward
     /// any queue's or agent's statistics.
     pub synthetic: bool,
+    /// Whether the customer does not stay connected, as on email. Such a conversation has no abandon
+    /// timeout.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub asynchronous: bool,
     /// The customer's previous conversation, if any.
     pub previous: Option<ConversationId>,
     /// When the conversation was opened.
@@ -148,7 +152,7 @@ pub struct Conversation {
     pub remarks: Vec<Arc<RemarkItem>>,
     /// The number of transcript items that are messages.
     pub messages: u32,
-    /// The total size of the messages and notes, in bytes.
+    /// The total size of the messages, notes and posted notices, in bytes.
     pub message_bytes: u64,
     /// Idempotency records for the requests of the last ten minutes, except messages and notes.
     pub requests: Vec<IdempotencyRecord>,
@@ -216,7 +220,7 @@ pub enum Exclusivity {
         /// The length of the exclusive period, in milliseconds.
         ms: u64,
     },
-    /// The conversation waits in the agent's personal queue, as requested by a transfer.
+    /// The conversation waits in the agent's personal queue, as requested by a transfer or an `Open`.
     PersonalQueue,
 }
 
@@ -572,9 +576,11 @@ impl Conversation {
     }
 
     /// Returns when the customer abandoned a conversation that ended unanswered at `ended_at`. This
-    /// is the disconnect time if the client had disconnected earlier.
+    /// is the disconnect time if the client had disconnected earlier, unless the conversation is
+    /// asynchronous.
     pub fn abandoned_at(&self, ended_at: CellTime) -> CellTime {
-        self.disconnect.map_or(ended_at, |gone| gone.at)
+        let gone = self.disconnect.filter(|_| !self.asynchronous);
+        gone.map_or(ended_at, |gone| gone.at)
     }
 
     /// Returns the reason that was given for closing the conversation, if any.

@@ -132,6 +132,19 @@ impl State {
         waits.then(|| conversation.entered_at.plus_ms(next.after_ms))
     }
 
+    /// Returns true if a waiting conversation has reached an overflow step that offers a callback.
+    pub fn is_callback_offered(&self, conversation: &Conversation) -> bool {
+        let waits = matches!(conversation.phase, Phase::Queued(_) | Phase::Offered(_));
+        if !waits || conversation.overflow_steps == 0 {
+            return false;
+        }
+        let rules = self.queue_config(conversation.class_config_version, &conversation.queue);
+        let steps = rules.into_iter().flat_map(|rules| &rules.overflow);
+        steps
+            .take(conversation.overflow_steps.into())
+            .any(|step| step.callback)
+    }
+
     /// Returns the number of overflow steps that apply to a conversation at the current time.
     pub(crate) fn current_overflow_steps(&self, conversation: &Conversation) -> u8 {
         let rules = self.queue_config(conversation.class_config_version, &conversation.queue);
@@ -332,7 +345,7 @@ fn add_abandon_timeout(state: &State, conversation: &Conversation, first: &mut E
         conversation.phase,
         Phase::Bot | Phase::Queued(_) | Phase::Offered(_)
     );
-    if !waits {
+    if !waits || conversation.asynchronous {
         return;
     }
     let config = state

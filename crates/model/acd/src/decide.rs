@@ -4,6 +4,7 @@
 //! `evolve` applies the events.
 
 mod agent;
+mod asynchronous;
 mod attributes;
 mod checkpoint;
 mod classify;
@@ -46,7 +47,9 @@ use super::refusal::Refusal;
 use super::reply::CommandResult;
 use super::state::State;
 use super::transcript::Author;
-use types::ids::{AgentId, CellTime, ConversationId, LogIndex, RequestId, Session};
+use types::ids::{
+    ATTACHMENTS_MAX, AgentId, CellTime, ConversationId, LogIndex, RequestId, Session,
+};
 
 /// Maximum size in bytes of a message or internal note.
 pub const BODY_BYTES_MAX: usize = 64 * 1_024;
@@ -72,6 +75,8 @@ pub(crate) fn decide(
         Command::Close(close) => close::close(batch, close),
         Command::Rate(rate) => close::rate(batch, rate),
         Command::HandOff(hand_off) => intake::hand_off(batch, hand_off),
+        Command::KeepWaiting(keep) => asynchronous::keep_waiting(batch, keep),
+        Command::PostNotice(notice) => asynchronous::post_notice(batch, notice),
         Command::LogIn(log_in) => agent::log_in(batch, log_in),
         Command::LogOut(log_out) => agent::log_out(batch, log_out),
         Command::SetStatus(set) => agent::set_status(batch, set),
@@ -354,9 +359,10 @@ pub(crate) fn check_length(
     }
 }
 
-/// Refuses a message or internal note that is empty or larger than `BODY_BYTES_MAX`.
+/// Refuses a message or internal note that has neither text nor files, or too much of either.
 pub(crate) fn check_body(body: &types::ids::Body) -> Result<(), Refusal> {
-    if body.bytes.is_empty() {
+    check_length("attachments", body.attachments.len(), ATTACHMENTS_MAX)?;
+    if body.bytes.is_empty() && body.attachments.is_empty() {
         return Err(Refusal::MessageEmpty);
     }
     if body.bytes.len() > BODY_BYTES_MAX {

@@ -448,6 +448,11 @@ pub enum Event {
         /// Whether the agent's cell has reserved the capacity.
         reserved: bool,
     },
+    /// A conversation became asynchronous. Not published to clients.
+    MadeAsynchronous {
+        /// The ID of the conversation.
+        conversation: ConversationId,
+    },
 }
 
 /// The details of a new offer.

@@ -42,6 +42,7 @@ pub(crate) fn evolve(state: &mut State, event: &Event) {
         | Event::Rated { .. }
         | Event::Quarantined { .. }
         | Event::Unquarantined { .. }
+        | Event::MadeAsynchronous { .. }
         | Event::AgentChanged { .. }
         | Event::ReplyRecorded { .. }
         | Event::DeadlineRescheduled { .. }
@@ -132,6 +133,7 @@ fn evolve_conversation(state: &mut State, event: &Event) {
             index,
         } => state.quarantine(*conversation, *index),
         Event::Unquarantined { conversation } => state.unquarantine(*conversation),
+        Event::MadeAsynchronous { conversation } => state.make_asynchronous(*conversation),
         Event::AgentChanged { agent } => state.set_agent(agent),
         Event::ReplyRecorded { object, row } => state.record_request_result(object, row),
         Event::DeadlineRescheduled { subject } => state.reschedule_deadline(subject),

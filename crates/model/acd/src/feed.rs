@@ -26,8 +26,8 @@ pub(crate) fn business_event(
     let (found, (kind, facts)) = match event {
         Event::Opened { conversation } => (conversation, ("conversation.opened", Facts::new())),
         Event::ItemAdded { conversation, item } => {
-            let reported = item_event(state, item)?;
-            (state.conversation(*conversation)?, reported)
+            let found = state.conversation(*conversation)?;
+            (found, item_event(state, found, item)?)
         }
         Event::OwnerChanged {
             conversation,
@@ -60,7 +60,13 @@ pub(crate) fn business_event(
         Event::AgentChanged { agent } => return status_event(state, agent, cause),
         _ => return None,
     };
-    let data = conversation_facts(found).into_iter().chain(facts);
+    let asynchronous = found
+        .asynchronous
+        .then(|| ("asynchronous", "true".to_owned()));
+    let data = conversation_facts(found)
+        .into_iter()
+        .chain(facts)
+        .chain(asynchronous);
     Some(build(
         kind,
         found.id.to_string(),
@@ -89,9 +95,11 @@ fn assigned_event(state: &State, found: &Conversation, agent: &AgentId) -> (&'st
     ("conversation.assigned", facts)
 }
 
-fn item_event(state: &State, item: &Item) -> Option<(&'static str, Facts)> {
+fn item_event(state: &State, found: &Conversation, item: &Item) -> Option<(&'static str, Facts)> {
+    // An asynchronous customer is reached only through the feed.
+    let is_wanted = || found.asynchronous || state.records.wants_message_events();
     match &item.kind {
-        ItemKind::Message(message) if state.records.wants_message_events() => {
+        ItemKind::Message(message) if is_wanted() => {
             let author = match message.author {
                 Author::Customer => "customer",
                 Author::Agent(_) => "agent",
@@ -105,6 +113,10 @@ fn item_event(state: &State, item: &Item) -> Option<(&'static str, Facts)> {
             ];
             Some(("message.created", facts))
         }
+        ItemKind::Notice { .. } if is_wanted() => Some((
+            "notice.created",
+            vec![("sequence", item.sequence.0.to_string())],
+        )),
         ItemKind::TransferredToQueue { queue } => Some((
             "conversation.transferred",
             vec![("toQueue", queue.to_string())],

@@ -45,6 +45,10 @@ impl Fingerprint {
         self.0.update(&u64::from(body.key_id).to_le_bytes());
         self.0.update(&(body.bytes.len() as u64).to_le_bytes());
         self.0.update(&body.bytes);
+        for file in &body.attachments {
+            self = self.text(&file.id).text(&file.name);
+            self = self.text(&file.content_type).number(file.size_bytes);
+        }
         self
     }
 
@@ -75,6 +79,12 @@ pub(crate) fn hash_open(open: &Open) -> u64 {
     }
     if open.synthetic {
         fingerprint = fingerprint.number(1);
+    }
+    if open.asynchronous {
+        fingerprint = fingerprint.number(2);
+    }
+    if let Some(to) = &open.agent {
+        fingerprint = fingerprint.number(3).text(to.agent.as_str());
     }
     // No length prefix, so that a command without attributes keeps its hash. The state machine's
     // hash chain depends on it.

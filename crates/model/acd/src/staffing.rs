@@ -243,6 +243,7 @@ mod tests {
                 after_ms: 300_000,
                 trigger: OverflowTrigger::default(),
                 requires: Vec::new(),
+                callback: false,
             }];
         });
         check(&acd);

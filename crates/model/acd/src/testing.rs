@@ -87,6 +87,7 @@ pub fn channel_config(cost: u32) -> ChannelConfig {
         abandon_timeout_ms: 120_000,
         abandon_timeout_outage_ms: 600_000,
         short_abandon_ms: 10_000,
+        anonymous_visitors: true,
     }
 }
 

@@ -69,13 +69,17 @@ pub enum HoldReason {
     AgentLost,
 }
 
-/// Identifies the text from the routing configuration that a notice shows.
+/// The source of a notice's text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum NoticeKind {
     /// The queue's greeting.
     Greeting,
     /// The notice that no eligible agent is signed in.
     NoAgents,
+    /// The notice that the queue is outside its opening hours.
+    Closed,
+    /// A notice that was added through the API.
+    Posted,
 }
 
 /// The content of a transcript item. The customer may see everything except the reason for closing.
@@ -112,7 +116,7 @@ pub enum ItemKind {
         /// The target agent.
         agent: AgentId,
     },
-    /// An automatic message from the routing configuration.
+    /// An automatic message from the routing configuration or a service.
     Notice {
         /// The kind of notice.
         kind: NoticeKind,
@@ -142,6 +146,19 @@ pub struct Item {
 }
 
 impl Item {
+    /// Returns the bytes that count toward the conversation's size. Texts from the routing
+    /// configuration do not count.
+    pub fn size_bytes(&self) -> usize {
+        match &self.kind {
+            ItemKind::Message(message) => message.body.size_bytes(),
+            ItemKind::Notice {
+                kind: NoticeKind::Posted,
+                text,
+            } => text.len(),
+            _ => 0,
+        }
+    }
+
     /// Returns the message, if this item is one.
     pub fn message(&self) -> Option<&Message> {
         match &self.kind {

@@ -9,7 +9,8 @@ use acd::command::{Actor, ClientInstance};
 use bytes::Bytes;
 use proto_internal::store::v1 as pb;
 use types::ids::{
-    Body, CellId, ConversationId, IdError, LogIndex, OfferId, OwnerEpoch, RequestId, Session,
+    Attachment, Body, CellId, ConversationId, IdError, LogIndex, OfferId, OwnerEpoch, RequestId,
+    Session,
 };
 use types::routing_config::CustomerAttribute;
 
@@ -125,6 +126,7 @@ pub(crate) fn body_to_wire(body: &Body) -> pb::Body {
     pb::Body {
         key_id: body.key_id,
         bytes: Bytes::from_owner(body.bytes.clone()),
+        attachments: body.attachments.iter().map(attachment_to_wire).collect(),
     }
 }
 
@@ -132,6 +134,25 @@ pub(crate) fn body(body: &pb::Body) -> Body {
     Body {
         key_id: body.key_id,
         bytes: Arc::from(body.bytes.as_ref()),
+        attachments: body.attachments.iter().map(attachment).collect(),
+    }
+}
+
+fn attachment_to_wire(file: &Attachment) -> pb::Attachment {
+    pb::Attachment {
+        id: file.id.to_string(),
+        name: file.name.to_string(),
+        content_type: file.content_type.to_string(),
+        size_bytes: file.size_bytes,
+    }
+}
+
+fn attachment(stored: &pb::Attachment) -> Attachment {
+    Attachment {
+        id: stored.id.as_str().into(),
+        name: stored.name.as_str().into(),
+        content_type: stored.content_type.as_str().into(),
+        size_bytes: stored.size_bytes,
     }
 }
 

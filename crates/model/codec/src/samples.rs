@@ -16,8 +16,8 @@ use acd::checkpoint::{ChainHashes, Digest};
 use acd::command::{
     Accept, Actor, AgentAssignment, AgentStatus, AgentTarget, Assign, Classify, ClientInstance,
     Close, Command, CustomerPresence, Decline, Entry, GiveAgents, HandOff, IntakeMatches,
-    LeaderStarted, Lease, LeaseState, LogIn, LogOut, Note, OfferRef, Open, OutOfHours,
-    OverflowQueue, OwnerAction, QueueAction, Rate, ReassignAgent, ReleaseReservation,
+    KeepWaiting, LeaderStarted, Lease, LeaseState, LogIn, LogOut, Note, OfferRef, Open, OutOfHours,
+    OverflowQueue, OwnerAction, PostNotice, QueueAction, Rate, ReassignAgent, ReleaseReservation,
     RemoteAgentPresence, RemoteRequestAnswered, RequestRemoteAgent, Requeue, Reserve,
     RoutingHookResult, Send, SetShift, SetStatus, TakeRegion, Tick, Transfer, TransferTarget,
     Unquarantine,
@@ -29,8 +29,8 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use types::buckets::{BucketSet, OwnedBuckets, SET_BYTES};
 use types::ids::{
-    Body, CellId, CellTime, ConversationId, IdError, LogIndex, OfferId, OwnerEpoch, RequestId,
-    RoutingConfigVersion, Session,
+    Attachment, Body, CellId, CellTime, ConversationId, IdError, LogIndex, OfferId, OwnerEpoch,
+    RequestId, RoutingConfigVersion, Session,
 };
 use types::routing_config::{CustomerAttribute, Level, Priority, VersionedRoutingConfig};
 use types::version::NEWEST_VERSION;
@@ -71,9 +71,17 @@ fn conversations() -> impl Strategy<Value = ConversationId> {
 }
 
 fn bodies() -> impl Strategy<Value = Body> {
-    (0_u32..3, vec(any::<u8>(), 0..64)).prop_map(|(key_id, bytes)| Body {
+    let files = vec((texts(), texts(), any::<u64>()), 0..2);
+    let attachment = |(name, content_type, size_bytes): (String, String, u64)| Attachment {
+        id: format!("{size_bytes:064x}").into(),
+        name: name.into(),
+        content_type: content_type.into(),
+        size_bytes,
+    };
+    (0_u32..3, vec(any::<u8>(), 0..64), files).prop_map(move |(key_id, bytes, files)| Body {
         key_id,
         bytes: Arc::from(bytes),
+        attachments: files.into_iter().map(attachment).collect(),
     })
 }
 
@@ -593,10 +601,24 @@ pub(crate) fn entries() -> impl Strategy<Value = Entry> {
     })
 }
 
-/// Generates `Open` commands, and the reclassification commands that wrap them.
+/// Generates `Open` commands, the reclassification commands that wrap them, and the commands for
+/// asynchronous conversations.
 fn opening_commands() -> BoxedStrategy<Command> {
     prop_oneof![
         opens().prop_map(Command::Open),
+        (conversations(), request_ids()).prop_map(|(conversation, request_id)| {
+            Command::KeepWaiting(KeepWaiting {
+                conversation,
+                request_id,
+            })
+        }),
+        (conversations(), request_ids(), texts()).prop_map(|(conversation, request_id, text)| {
+            Command::PostNotice(PostNotice {
+                conversation,
+                request_id,
+                text,
+            })
+        }),
         (conversations(), opens()).prop_map(|(conversation, open)| {
             let open = Box::new(open);
             Command::Classify(Classify { conversation, open })
@@ -640,6 +662,12 @@ fn opens() -> impl Strategy<Value = Open> {
         boost_ms: work.3,
         bot_first: message.0,
         synthetic: !message.0,
+        asynchronous: message.2 % 2 == 0,
+        agent: message
+            .5
+            .2
+            .clone()
+            .map(|agent| Box::new(AgentTarget::new(agent, true))),
         body: message.1,
         sent_ms: message.2,
         instance: message.3,
@@ -659,6 +687,7 @@ fn opens() -> impl Strategy<Value = Open> {
             Box::new(OutOfHours {
                 queue,
                 opens_wall_ms,
+                opens_local: (opens_wall_ms % 2 == 0).then(|| "09:00".to_owned()),
             })
         }),
     })

@@ -94,6 +94,7 @@ fn channel(cost: u32) -> ChannelConfig {
         abandon_timeout_ms: 120_000,
         abandon_timeout_outage_ms: 600_000,
         short_abandon_ms: 10_000,
+        anonymous_visitors: true,
     }
 }
 
@@ -317,6 +318,7 @@ fn overflow_steps_must_be_ordered_and_relax_requirements() {
             Requirement::Skill(skill("orders"), Level(level)),
             Requirement::Language(language("de"), Level(3)),
         ],
+        callback: false,
     };
     let errors =
         |overflow: Vec<OverflowStep>| errors_after(|config| orders(config).overflow = overflow);
@@ -356,6 +358,7 @@ fn rejects_queue_without_catch_all_step_and_suggests_one() {
         after_ms,
         trigger: OverflowTrigger::default(),
         requires,
+        callback: false,
     };
     let german = || Requirement::Language(language("de"), Level(3));
     let unskilled = |ben: &mut AgentProfile| ben.skills.clear();

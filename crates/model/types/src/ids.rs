@@ -528,6 +528,30 @@ impl fmt::Debug for RequestId {
     }
 }
 
+/// Maximum number of files in one message.
+pub const ATTACHMENTS_MAX: usize = 10;
+
+/// A reference to a file whose bytes are stored outside the transcript.
+#[derive(Clone, PartialEq, Eq, Serialize)]
+pub struct Attachment {
+    /// The SHA-256 hash of the content, as 64 lowercase hexadecimal digits.
+    pub id: Box<str>,
+    /// The file's name. May be empty.
+    pub name: Box<str>,
+    /// The media type, such as `image/png`. May be empty.
+    pub content_type: Box<str>,
+    /// The size of the content.
+    pub size_bytes: u64,
+}
+
+impl Attachment {
+    /// Returns an upper estimate of the size of the encoded reference, in bytes.
+    fn reference_bytes(&self) -> usize {
+        const FRAMING_BYTES: usize = 24;
+        self.id.len() + self.name.len() + self.content_type.len() + FRAMING_BYTES
+    }
+}
+
 /// The content of a message and the ID of the key that encrypts it.
 #[derive(Clone, PartialEq, Eq, Serialize)]
 pub struct Body {
@@ -536,6 +560,9 @@ pub struct Body {
     /// The content. Plaintext is UTF-8.
     #[serde(serialize_with = "serialize_bytes")]
     pub bytes: Arc<[u8]>,
+    /// The attached files, at most [`ATTACHMENTS_MAX`]. Only messages have any.
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    pub attachments: Box<[Attachment]>,
 }
 
 /// Serializes `bytes` with one copy, instead of one element at a time.
@@ -549,7 +576,15 @@ impl Body {
         Self {
             key_id: 0,
             bytes: Arc::from(text.as_bytes()),
+            attachments: Box::default(),
         }
+    }
+
+    /// Returns the bytes that count toward a conversation's size: the text and the references to
+    /// attached files.
+    pub fn size_bytes(&self) -> usize {
+        let references = self.attachments.iter().map(Attachment::reference_bytes);
+        self.bytes.len() + references.sum::<usize>()
     }
 }
 

@@ -321,6 +321,8 @@ pub struct ChannelConfig {
     /// A conversation that is abandoned within this many milliseconds counts as a short abandon,
     /// which some service level formulas do not count against the queue.
     pub short_abandon_ms: u64,
+    /// Whether a visitor whose identity is not verified may open a conversation.
+    pub anonymous_visitors: bool,
 }
 
 /// The configuration of a channel account: one mailbox, widget or messaging account that customers
@@ -511,12 +513,14 @@ impl ChannelConfig {
         abandon_timeout_ms: 120_000,
         abandon_timeout_outage_ms: 600_000,
         short_abandon_ms: 10_000,
+        anonymous_visitors: true,
     };
 
     /// Returns the defaults for a channel name. `app`, `voice` and `email` have their own, and all
-    /// other channels use those of `web`.
+    /// other channels use those of `web`. Only `web`, `app` and their variants, such as `web-sales`,
+    /// admit anonymous visitors.
     pub fn defaults_for(name: &str) -> Self {
-        match name {
+        let defaults = match name {
             // A phone loses its connection more often than a browser does.
             "app" => Self {
                 abandon_timeout_ms: 600_000,
@@ -536,6 +540,10 @@ impl ChannelConfig {
                 ..Self::WEB
             },
             _ => Self::WEB,
+        };
+        Self {
+            anonymous_visitors: matches!(name.split('-').next(), Some("web" | "app")),
+            ..defaults
         }
     }
 }

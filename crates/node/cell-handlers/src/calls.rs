@@ -57,6 +57,23 @@ pub(super) fn declare(handlers: &mut Handlers<LeaderHandler>) {
             Box::pin(leader.commit_as_customer(call, &request.conversation_id, command))
         },
     );
+    handlers.routed::<KeepWaitingRequest>(
+        |request| {
+            let target = Target::conversation(&request.conversation_id)?;
+            validate::request_id(&request.request_id).map(|()| target)
+        },
+        |leader, request, call| {
+            let command = convert::keep_waiting(request);
+            Box::pin(leader.commit_as_customer(call, &request.conversation_id, command))
+        },
+    );
+    handlers.routed::<PostNoticeRequest>(
+        |request| {
+            let target = Target::conversation(&request.conversation_id)?;
+            validate::post_notice(request).map(|()| target)
+        },
+        |leader, request, call| Box::pin(leader.post_notice(request, call)),
+    );
     handlers.add::<AgentActionRequest>(|leader, request, call| {
         Box::pin(leader.agent_action(request, call))
     });
@@ -195,13 +212,16 @@ impl LeaderHandler {
                 convert::normalize_attributes(&mut open, config);
             }
         });
+        if let Some(to) = &mut open.agent {
+            to.cell = Some(self.home_cell(&to.agent)).filter(|home| *home != self.cell);
+        }
         let is_admitted = self.handle.allows_open(&open) && self.serves_customer(&open);
         if is_admitted {
             open.intake_matches = self.classify(&open).await;
             open.hook_result = self.call_routing_hook(&open).await;
         }
-        open.closed = self.out_of_hours(&open);
-        if is_admitted && open.closed.is_none() {
+        open.closed = self.out_of_hours(&open, &time_zone);
+        if is_admitted && open.closed.is_none() && open.agent.is_none() {
             open.last_agent = self.last_agent(&open).await;
             open.staffed_elsewhere = self.is_staffed_elsewhere(&open).await;
         }
@@ -242,6 +262,23 @@ impl LeaderHandler {
             }
             _ => Err(internal(
                 "sending a message produced an unexpected result type",
+            )),
+        }
+    }
+
+    async fn post_notice(
+        &self,
+        request: &PostNoticeRequest,
+        call: &ForwardCall,
+    ) -> Result<PostNoticeResponse, Refusal> {
+        self.authorize_customer(call.principal.as_deref(), &request.conversation_id)
+            .await?;
+        match self.execute(convert::post_notice(request)?).await? {
+            CommandResult::Sent(sent) => Ok(PostNoticeResponse {
+                sequence: sent.sequence.0,
+            }),
+            _ => Err(internal(
+                "posting a notice produced an unexpected result type",
             )),
         }
     }

@@ -77,6 +77,7 @@ pub async fn open(
         backlog: std::mem::take(&mut attachment.backlog).into_iter(),
         attachment,
         last_update: PositionUpdate::default(),
+        callback_offered: false,
         position_timer: None,
     };
     leader.spawn_reclassify(id, None);
@@ -103,6 +104,8 @@ struct CustomerStream {
     attachment: ConversationSubscription,
     /// The queue position and wait estimate that were last sent.
     last_update: PositionUpdate,
+    /// Whether the last summary offered a callback.
+    callback_offered: bool,
     /// The timer for the next queue position check. Set only while the customer is waiting.
     position_timer: Option<Timer>,
 }
@@ -289,21 +292,24 @@ impl CustomerStream {
             position: summary.position,
             wait: summary.wait_estimate,
         };
+        self.callback_offered = summary.callback_offered;
         self.position_timer = (summary.position > 0).then(|| timer(POSITION_CHECK_INTERVAL));
         Some(convert::customer_summary(summary))
     }
 
-    /// Returns true if the queue position or wait estimate has changed enough to send an update.
+    /// Returns true if the queue position, the wait estimate or the offer of a callback has changed
+    /// enough to send an update.
     fn is_stale(&self) -> bool {
         let view = self.leader.handle.view();
-        let now = view.with(|cell, _| {
+        let is_stale = view.with(|cell, _| {
             let state = StateAt::new(cell.state(), view.now_with_state(cell));
             let found = state.conversation(self.id)?;
             let position = self.leader.positions.position(state, found)?;
             let wait = self.leader.positions.wait(state, found, position);
-            Some(PositionUpdate { position, wait })
+            let has_moved = self.last_update.is_stale(PositionUpdate { position, wait });
+            Some(has_moved || state.is_callback_offered(found) != self.callback_offered)
         });
-        now.is_some_and(|now| self.last_update.is_stale(now))
+        is_stale == Some(true)
     }
 
     fn send(&mut self, send: SendRequest, actions: &mut InFlightActions<String>, out: &mut Outbox) {

@@ -17,7 +17,7 @@ use types::routing_config::RoutingConfig;
 
 use super::LeaderHandler;
 
-/// Refuses an anonymous visitor unless their account exists and is on a web or app channel.
+/// Refuses an anonymous visitor unless their account exists and its channel admits them.
 /// A cell without a routing configuration opens no conversation for anyone.
 pub(super) fn check_anonymous_open(
     principal: Option<&Principal>,
@@ -28,10 +28,11 @@ pub(super) fn check_anonymous_open(
         return Ok(());
     };
     let account = AccountId::new(visitor.account.as_str()).ok();
-    match account.and_then(|account| config.channel_accounts.get(&account)) {
-        Some(account) if account.channel.is_web_or_app() => Ok(()),
+    let account = account.and_then(|account| config.channel_accounts.get(&account));
+    match account.and_then(|account| config.channels.get(&account.channel)) {
+        Some(channel) if channel.anonymous_visitors => Ok(()),
         _ => Err(permission_denied(
-            "an anonymous visitor needs a channel account whose channel is `web`, `app`, `web-NAME` or `app-NAME`",
+            "an anonymous visitor needs a channel account whose channel has `anonymous_visitors = true`",
         )),
     }
 }
@@ -85,20 +86,4 @@ fn allows(access: CustomerAccess<'_>, conversation: &Conversation) -> bool {
         conversation.account.as_str(),
         conversation.customer.as_str(),
     )
-}
-
-#[cfg(test)]
-mod tests {
-    use types::ids::ChannelId;
-
-    #[test]
-    fn only_web_and_app_channels_admit_anonymous_visitors() {
-        let admits_anonymous = |name: &str| ChannelId::new(name).unwrap().is_web_or_app();
-        assert!(["web", "app", "web-demo"].into_iter().all(admits_anonymous));
-        assert!(
-            !["email", "webinar", "sms-web"]
-                .into_iter()
-                .any(admits_anonymous)
-        );
-    }
 }

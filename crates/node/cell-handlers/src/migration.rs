@@ -206,6 +206,7 @@ impl LeaderHandler {
             site: &call.site,
             principal: call.principal.as_deref(),
             timeout_ms: PREVIOUS_CELL_TIMEOUT_MS,
+            attached_txn: &call.attached_txn,
             ..PeerCall::cell(previous)
         };
         match self.call_peer(cell, request.clone()).await {

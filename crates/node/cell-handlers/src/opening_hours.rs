@@ -19,9 +19,6 @@ use types::routing_config::RoutingConfig;
 
 use super::LeaderHandler;
 
-/// The placeholder in a queue's closed message that is replaced with the next opening time.
-const OPENS_PLACEHOLDER: &str = "{opens}";
-
 /// Parsed opening hours by name. Entries that cannot be parsed are omitted.
 pub(super) type OpeningHours = Arc<BTreeMap<HoursId, Arc<Hours>>>;
 
@@ -36,14 +33,18 @@ impl LeaderHandler {
     }
 
     /// Returns the queue and its next opening time if a new conversation's queue is closed.
-    pub(super) fn out_of_hours(&self, open: &Open) -> Option<Box<OutOfHours>> {
+    /// `time_zone` is the customer's, or empty if it is unknown.
+    pub(super) fn out_of_hours(&self, open: &Open, time_zone: &str) -> Option<Box<OutOfHours>> {
         self.handle.view().with(|cell, _| {
             let queue = cell.state().queue_for(open)?;
+            let config = cell.state().routing_config().map(|config| &**config);
+            let local = |ms| local_time(config, (&open.account, time_zone), ms);
             match self.opening(cell.state(), &queue)? {
                 OpeningState::Open { .. } => None,
                 OpeningState::Closed { opens_ms } => Some(Box::new(OutOfHours {
                     queue,
                     opens_wall_ms: opens_ms.unwrap_or(0),
+                    opens_local: opens_ms.filter(|_| open.asynchronous).and_then(local),
                 })),
             }
         })
@@ -149,28 +150,36 @@ pub fn refusal_if_closed(
     ))
 }
 
-/// Inserts the next opening time into the customer message of a `QUEUE_CLOSED` refusal. Uses the
-/// client's time zone if it is valid, or else that of the site whose channel account (such as a
-/// chat widget) the customer contacted.
+/// Inserts the next opening time into the customer message of a `QUEUE_CLOSED` refusal.
 fn insert_opening_time(
     mut refusal: Refusal,
     config: Option<&RoutingConfig>,
-    (account, time_zone): (&AccountId, &str),
+    locale: (&AccountId, &str),
 ) -> Refusal {
     if refusal.reason() != ErrorReason::QueueClosed {
         return refusal;
     }
+    let opens = refusal.metadata.get("opensWallMs");
+    let opens = opens.and_then(|ms| ms.parse().ok()).filter(|ms| *ms > 0);
+    let shown = opens.and_then(|ms| local_time(config, locale, ms));
+    if let Some(text) = refusal.metadata.get_mut(CUSTOMER_TEXT_KEY) {
+        *text = OutOfHours::insert_opening_time(text, shown.as_deref());
+    }
+    refusal
+}
+
+/// Formats a time for a customer. Uses the client's time zone if it is valid, or else that of the
+/// site whose channel account (such as a chat widget) the customer contacted.
+fn local_time(
+    config: Option<&RoutingConfig>,
+    (account, time_zone): (&AccountId, &str),
+    wall_ms: u64,
+) -> Option<String> {
     let named = Some(time_zone).filter(|name| !name.is_empty());
     let named = named.and_then(|name| Zone::named(name).ok());
     let zone = named.or_else(|| {
         let site = &config?.channel_accounts.get(account)?.site;
         Zone::named(&config?.sites.get(site)?.time_zone).ok()
     });
-    let opens = refusal.metadata.get("opensWallMs");
-    let opens = opens.and_then(|ms| ms.parse().ok()).filter(|ms| *ms > 0);
-    let shown = zone.zip(opens).map(|(zone, ms)| zone.local(ms).to_string());
-    if let Some(text) = refusal.metadata.get_mut(CUSTOMER_TEXT_KEY) {
-        *text = text.replace(OPENS_PLACEHOLDER, shown.as_deref().unwrap_or("-"));
-    }
-    refusal
+    Some(zone?.local(wall_ms).to_string())
 }

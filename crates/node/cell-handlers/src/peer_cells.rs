@@ -34,6 +34,8 @@ pub(super) struct PeerCall<'a> {
     pub(super) principal: Option<&'a Principal>,
     /// The timeout in milliseconds, or 0 for the default.
     pub(super) timeout_ms: u64,
+    /// The encoded transaction that commits together with the call's command, or empty.
+    pub(super) attached_txn: &'a [u8],
 }
 
 impl PeerCall<'_> {
@@ -44,6 +46,7 @@ impl PeerCall<'_> {
             site: "",
             principal: None,
             timeout_ms: 0,
+            attached_txn: &[],
         }
     }
 }
@@ -60,6 +63,7 @@ impl PeerCells {
             site: target.site.to_owned(),
             principal: target.principal.cloned().map(Box::new),
             deadline_ms: target.timeout_ms,
+            attached_txn: target.attached_txn.to_vec().into(),
             ..ForwardCall::new(&request)
         };
         decode_response(self.leader_client.call(call).await)

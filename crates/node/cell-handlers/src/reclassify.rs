@@ -46,7 +46,7 @@ impl LeaderHandler {
     async fn reclassify(&self, conversation: ConversationId, mut open: Open) {
         open.intake_matches = self.classify(&open).await;
         open.hook_result = self.call_routing_hook(&open).await;
-        open.closed = self.out_of_hours(&open);
+        open.closed = self.out_of_hours(&open, "");
         let moves = self.handle.view().with(|cell, _| {
             let state = cell.state();
             let found = state.conversation(conversation);

@@ -59,7 +59,7 @@ impl<'a> CustomerAccess<'a> {
     /// # Errors
     ///
     /// Returns `PERMISSION_DENIED` if a customer's request contradicts the token, chooses a queue or
-    /// is marked as synthetic.
+    /// an agent, or is marked as synthetic or asynchronous.
     pub fn bind_open(self, mut request: OpenRequest) -> Result<OpenRequest, Refusal> {
         let Self::Only(own) = self else {
             return Ok(request);
@@ -83,6 +83,8 @@ impl<'a> CustomerAccess<'a> {
             ("attributes", claims_attributes),
             ("queue", !request.queue.is_empty()),
             ("synthetic", request.synthetic),
+            ("asynchronous", request.asynchronous),
+            ("agent", !request.agent.is_empty()),
         ];
         if let Some((field, _)) = forbidden.into_iter().find(|(_, is_set)| *is_set) {
             let message = format!("a visitor token cannot choose `{field}`; omit the field");

@@ -8,8 +8,10 @@ mod customer;
 pub mod supervisor;
 
 use acd::refusal::Refusal as Domain;
-use proto_api::v1::{GetReportRequest, Refusal, ReportDimension};
-use types::ids::{CUSTOMER_BYTES_MAX, ConversationId, IdError, OfferId, RequestId};
+use proto_api::v1::{Attachment, GetReportRequest, Refusal, ReportDimension};
+use types::ids::{
+    ATTACHMENTS_MAX, CUSTOMER_BYTES_MAX, ConversationId, IdError, OfferId, RequestId,
+};
 use unicode_text::is_blank;
 
 use crate::CONTROL_GROUP;
@@ -18,10 +20,12 @@ use crate::errors::{RefusalExt, field_invalid, message_empty, message_too_large}
 use crate::limits;
 
 pub use actions::{action, action_fields, target_cell, unary_action};
-pub use customer::{close, open, rate, send};
+pub use customer::{close, open, post_notice, rate, send};
 
 /// Maximum length in bytes of a topic, or of an attribute with its value, as stored in the archive.
 const TOPIC_BYTES_MAX: usize = 256;
+/// Maximum length in bytes of an attachment's name or media type.
+const FILE_LABEL_BYTES_MAX: usize = 255;
 
 /// Validates that a request ID is present, within the length limit, and printable ASCII without
 /// spaces.
@@ -154,6 +158,37 @@ pub fn text(text: &str) -> Result<(), Refusal> {
     } else {
         Ok(())
     }
+}
+
+/// Validates the content of a message. With a file, the text may be blank. The files are not looked
+/// up.
+pub fn message(content: &str, attachments: &[Attachment]) -> Result<(), Refusal> {
+    max_entries("attachments", attachments.len(), ATTACHMENTS_MAX)?;
+    attachments.iter().try_for_each(attachment)?;
+    if !attachments.is_empty() && content.len() <= limits::TEXT_BYTES_MAX {
+        return Ok(());
+    }
+    text(content)
+}
+
+fn attachment(file: &Attachment) -> Result<(), Refusal> {
+    let is_hex = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+    if file.id.len() != 64 || !file.id.bytes().all(is_hex) {
+        return Err(field_invalid(
+            "attachments.id",
+            "must be 64 lowercase hexadecimal digits",
+        ));
+    }
+    for (field, label) in [
+        ("attachments.name", &file.name),
+        ("attachments.content_type", &file.content_type),
+    ] {
+        max_bytes(field, label, FILE_LABEL_BYTES_MAX)?;
+        if label.chars().any(char::is_control) {
+            return Err(field_invalid(field, IdError::BadCharacter));
+        }
+    }
+    Ok(())
 }
 
 /// Validates message text that may be omitted. Text that is present must not be blank.

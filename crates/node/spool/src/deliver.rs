@@ -172,6 +172,7 @@ impl Spool {
         let conversation = requests::validate::conversation(&message.conversation_id)?;
         let opening = OpenRequest {
             text: message.text.clone(),
+            attachments: message.attachments.clone(),
             sent_ms: message.sent_ms,
             device_id: message.device_id.clone(),
             device_counter: message.device_counter,

@@ -89,7 +89,8 @@ pub struct Spool(Arc<SpoolDeps>);
 #[async_trait::async_trait]
 impl LeaderClient for Spool {
     async fn call(&self, call: ForwardCall) -> CallResult {
-        if !is_customer_message(&call) {
+        // A spool record cannot hold a transaction, so the service that attached one retries itself.
+        if !call.attached_txn.is_empty() || !is_customer_message(&call) {
             return self.0.forwarder.call(call).await;
         }
         let until = Instant::now() + call_timeout(&call);
@@ -207,7 +208,8 @@ impl Spool {
     }
 
     /// Returns the refusal that the leader would give a new customer whose queue is closed now.
-    /// Returns `None` for a customer who has an open conversation or spooled messages.
+    /// Returns `None` for a customer who is asynchronous, or has an open conversation or spooled
+    /// messages.
     fn closed_queue_refusal(&self, call: &ForwardCall) -> Option<Refusal> {
         let opening = &call.request::<OpenRequest>()?;
         let mut open = cell_handlers::convert::open(opening.clone(), &self.0.site).ok()?;
@@ -218,7 +220,7 @@ impl Spool {
                 .0
                 .store
                 .has_customer(&opening.account, &opening.customer);
-        if is_existing_customer {
+        if is_existing_customer || opening.asynchronous {
             return None;
         }
         let control = self.0.control.latest();
@@ -414,7 +416,7 @@ fn is_customer_message(call: &ForwardCall) -> bool {
     call.is::<SendRequest>()
         || call
             .request::<OpenRequest>()
-            .is_some_and(|opening| !opening.text.is_empty())
+            .is_some_and(|opening| !opening.text.is_empty() || !opening.attachments.is_empty())
 }
 
 /// Returns the queue of the customer's open conversation, if there is one.
@@ -454,6 +456,7 @@ fn opening(conversation: &Conversation) -> OpenRequest {
             .collect(),
         attributes: attributes.collect(),
         synthetic: conversation.synthetic,
+        asynchronous: conversation.asynchronous,
         ..OpenRequest::default()
     }
 }
@@ -465,6 +468,7 @@ fn on_behalf_of(sender: &Principal, mut opening: OpenRequest) -> Option<OpenRequ
     if let CustomerAccess::Only(_) = access {
         opening.attributes.clear();
         opening.synthetic = false;
+        opening.asynchronous = false;
     }
     access.bind_open(opening).ok()
 }

@@ -13,6 +13,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use parking_lot::Mutex;
 use platform::Env;
 use prost::Message as _;
+use proto_api::v1::Attachment;
 use proto_internal::raft::v1::SpoolRecord;
 use storage::files;
 use tokio::sync::watch;
@@ -249,9 +250,9 @@ impl SpoolIndex {
         let of_customer = self.customer_messages(customer_of(message));
         let mut known = of_customer.iter().map(|(_, known)| known);
         match known.find(|known| dedup_key(known) == dedup_key(message)) {
-            // Compare only the text, because a reloaded page may resend the message with a
+            // Compare only the content, because a reloaded page may resend the message with a
             // different device ID.
-            Some(known) if text_of(known) == text_of(message) => return Ok(None),
+            Some(known) if content_of(known) == content_of(message) => return Ok(None),
             Some(_) => return Err(SpoolError::IdReused),
             None => {}
         }
@@ -316,12 +317,12 @@ fn index_keys(number: u64, record: &SpoolRecord) -> ((String, String, u64), (Str
     (of_customer, (conversation_of(record).to_owned(), number))
 }
 
-/// Returns the text of a message.
-fn text_of(record: &SpoolRecord) -> &str {
+/// Returns the text and the attachments of a message.
+fn content_of(record: &SpoolRecord) -> (&str, &[Attachment]) {
     match (&record.message, &record.open) {
-        (Some(sent), _) => &sent.text,
-        (None, Some(opening)) => &opening.text,
-        (None, None) => "",
+        (Some(sent), _) => (&sent.text, &sent.attachments),
+        (None, Some(opening)) => (&opening.text, &opening.attachments),
+        (None, None) => ("", &[]),
     }
 }
 

@@ -111,6 +111,10 @@ impl Customer {
         send(api::SendRequest) -> api::SendResponse, Changes;
         /// Sends a typing indicator or read receipt for the customer.
         send_indicator(api::SendIndicatorRequest) -> api::SendIndicatorResponse, Reads;
+        /// Makes the conversation asynchronous, so that it keeps its queue position without a stream.
+        keep_waiting(api::KeepWaitingRequest) -> api::KeepWaitingResponse, Changes;
+        /// Adds a system notice to the conversation.
+        post_notice(api::PostNoticeRequest) -> api::PostNoticeResponse, Changes;
         /// Closes the conversation.
         close(api::CloseRequest) -> api::CloseResponse, Changes;
         /// Submits the customer's satisfaction rating for the conversation.

@@ -332,6 +332,7 @@ mod tests {
             after_ms: 300_000,
             trigger,
             requires: Vec::<Requirement>::new(),
+            callback: false,
         });
         rules.overflow = steps.collect();
         rules

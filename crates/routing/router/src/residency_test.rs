@@ -22,6 +22,7 @@ fn overflow_starts_immediately_when_residency_excludes_all_staffed_agents() {
             after_ms: 600_000,
             trigger: OverflowTrigger::default(),
             requires: Vec::new(),
+            callback: false,
         }];
     }
     let mut fixture = RouterFixture::from_config(config);

@@ -247,6 +247,7 @@ fn queue_overflows_on_estimated_wait_unless_an_agent_is_idle() {
                 ..OverflowTrigger::default()
             },
             requires: Vec::new(),
+            callback: false,
         }];
     });
     fixture.rates = Some(QueueRates::new(1, WaitTotals::default()));

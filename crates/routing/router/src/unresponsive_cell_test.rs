@@ -46,6 +46,7 @@ fn unresponsive_cell_delays_overflow_by_ten_seconds() {
             after_ms: 600_000,
             trigger: OverflowTrigger::default(),
             requires: Vec::new(),
+            callback: false,
         }];
     });
     fixture.log_in("grace-miller", AgentStatus::Ready);

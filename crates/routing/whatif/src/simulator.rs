@@ -341,6 +341,7 @@ impl Simulator<'_> {
             Box::new(OutOfHours {
                 queue,
                 opens_wall_ms: 0,
+                opens_local: None,
             })
         })
     }

@@ -187,8 +187,12 @@ impl Attempt<'_> {
         open.asynchronous = true;
         validate::open(&open)?;
         let account = find_account(context, &open.account)?;
-        if self.is_anonymous() && !account.channel.is_web_or_app() {
-            let message = "an anonymous visitor needs a channel account on a web or app channel";
+        let admits_anonymous = context.cluster.routing_config().is_some_and(|config| {
+            let channel = config.channels.get(&account.channel);
+            channel.is_some_and(|channel| channel.anonymous_visitors)
+        });
+        if self.is_anonymous() && !admits_anonymous {
+            let message = "the account's channel does not admit anonymous visitors";
             return Err(permission_denied(message));
         }
         let cell = (context.cluster).cell_for_customer(&open.account, &open.customer)?;

@@ -9,10 +9,11 @@ use service_kit::FeedEvent;
 
 use crate::v1;
 
-/// The event for every message. Cells append it only while a webhook asks for it by name.
-pub(crate) const MESSAGE_CREATED: &str = "message.created";
-/// The event for a reply that a customer has missed. Cells append it under the same condition.
-pub(crate) const MESSAGE_UNREAD: &str = "message.unread";
+const MESSAGE_CREATED: &str = "message.created";
+const MESSAGE_UNREAD: &str = "message.unread";
+const NOTICE_CREATED: &str = "notice.created";
+/// The events for single messages and notices. A webhook receives them only if it selects them.
+pub(crate) const ITEM_EVENTS: [&str; 3] = [MESSAGE_CREATED, MESSAGE_UNREAD, NOTICE_CREATED];
 /// The types that a filter can select.
 const TYPES: &[&str] = &[
     "agent.status_changed",
@@ -27,6 +28,7 @@ const TYPES: &[&str] = &[
     "conversation.transferred",
     MESSAGE_CREATED,
     MESSAGE_UNREAD,
+    NOTICE_CREATED,
 ];
 const FILTERS_MAX: usize = 32;
 
@@ -47,11 +49,10 @@ pub(crate) fn validate_filters(filters: &[String]) -> Result<(), Refusal> {
     Err(field_invalid("event_types", problem))
 }
 
-/// Returns true if the filters select this type. No filters select all but [`MESSAGE_CREATED`]
-/// and [`MESSAGE_UNREAD`].
+/// Returns true if the filters select this type. No filters select all but [`ITEM_EVENTS`].
 pub(crate) fn selects(filters: &[String], kind: &str) -> bool {
     match filters {
-        [] => kind != MESSAGE_CREATED && kind != MESSAGE_UNREAD,
+        [] => !ITEM_EVENTS.contains(&kind),
         filters => filters.iter().any(|filter| matches(filter, kind)),
     }
 }
@@ -123,6 +124,7 @@ mod tests {
     #[test]
     fn message_events_are_selected_only_by_name() {
         assert!(selects(&[], "conversation.opened") && !selects(&[], MESSAGE_CREATED));
+        assert!(!selects(&[], NOTICE_CREATED));
         assert!(selects(&["message.*".into()], MESSAGE_CREATED));
         assert!(!selects(&["message.*".into()], "conversation.opened"));
     }

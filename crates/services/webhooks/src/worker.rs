@@ -11,7 +11,7 @@ use platform::Throttle;
 use proto_api::v1::Refusal;
 use service_kit::{Entity, FeedEvent, ServiceContext, Snapshot, Transaction, Worker, group_name};
 
-use crate::event::{self, MESSAGE_CREATED, MESSAGE_UNREAD};
+use crate::event::{self, ITEM_EVENTS};
 use crate::metrics::Metrics;
 use crate::model::State;
 use crate::stored::{Delivery, Endpoint};
@@ -89,7 +89,7 @@ impl Worker for Dispatcher {
         let mut endpoints = endpoints.unwrap_or_default().into_iter();
         endpoints.any(|endpoint| {
             let selects = |kind| event::selects(&endpoint.value.event_types, kind);
-            selects(MESSAGE_CREATED) || selects(MESSAGE_UNREAD)
+            ITEM_EVENTS.into_iter().any(selects)
         })
     }
 

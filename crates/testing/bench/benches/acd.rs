@@ -279,6 +279,7 @@ fn sends(log: &mut BenchCell, count: u64, round: u64) -> Vec<(LogIndex, Entry)> 
             let body = Body {
                 key_id: 0,
                 bytes: Arc::from(&body.bytes[..]),
+                attachments: Box::default(),
             };
             log.at += u64::from(n % 64 == 0);
             let request_id = request(log.index + 1);

@@ -75,6 +75,7 @@ fn routing_config() -> RoutingConfig {
         abandon_timeout_ms: 120_000,
         abandon_timeout_outage_ms: 600_000,
         short_abandon_ms: 10_000,
+        anonymous_visitors: true,
     };
     let site = SiteRoutingConfig {
         display_name: "Frankfurt".into(),

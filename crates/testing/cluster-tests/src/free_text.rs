@@ -47,6 +47,10 @@ const NOT_FREE_TEXT: &[&str] = &[
 ];
 /// Single fields that this test does not write.
 const EXEMPT: &[&str] = &[
+    // These have a fixed syntax.
+    "OpenRequest.attachments.id",
+    "ReplyRequest.attachments.id",
+    "SendRequest.attachments.id",
     // These must match names in the routing configuration.
     "GetReportRequest.name",
     "OpenRequest.attributes.name",
@@ -128,6 +132,15 @@ impl Markers {
 
     fn staff(&mut self, field: &'static str) -> String {
         self.add(field, Audience::Staff)
+    }
+
+    fn file(&mut self, name: &'static str, content_type: &'static str) -> Vec<Attachment> {
+        vec![Attachment {
+            id: "a".repeat(64),
+            name: self.public(name),
+            content_type: self.public(content_type),
+            size_bytes: 1,
+        }]
     }
 
     fn not_ready(&mut self, field: &'static str) -> Option<AgentStatus> {
@@ -295,6 +308,10 @@ async fn answered(client: &Client, session: &mut AgentSession, markers: &mut Mar
         display_name: markers.public("OpenRequest.display_name"),
         topics: vec![markers.public("OpenRequest.topics")],
         text: markers.public("OpenRequest.text"),
+        attachments: markers.file(
+            "OpenRequest.attachments.name",
+            "OpenRequest.attachments.content_type",
+        ),
         ..opening("answered")
     };
     let (id, offer) = offered(client, session, open).await;
@@ -302,9 +319,31 @@ async fn answered(client: &Client, session: &mut AgentSession, markers: &mut Mar
     let send = SendRequest {
         conversation_id: id.clone(),
         text: markers.public("SendRequest.text"),
+        attachments: markers.file(
+            "SendRequest.attachments.name",
+            "SendRequest.attachments.content_type",
+        ),
         ..Default::default()
     };
     client.customer().send(send).await.unwrap();
+    let notice = PostNoticeRequest {
+        conversation_id: id.clone(),
+        text: markers.public("PostNoticeRequest.text"),
+        ..Default::default()
+    };
+    client.customer().post_notice(notice).await.unwrap();
+    let reply = ReplyRequest {
+        agent: GRACE.to_owned(),
+        session: agent(client, GRACE).await.agent.unwrap().session,
+        conversation_id: id.clone(),
+        owner_epoch: epoch,
+        attachments: markers.file(
+            "ReplyRequest.attachments.name",
+            "ReplyRequest.attachments.content_type",
+        ),
+        ..Default::default()
+    };
+    client.agent().reply(reply).await.unwrap();
     session
         .reply(&id, epoch, &markers.public("ReplyRequest.text"))
         .await

@@ -80,7 +80,7 @@ pub struct WebhookAddArgs {
 #[derive(Debug, Args)]
 pub struct EventTypeArgs {
     /// Comma-separated event types, such as `conversation.closed` or `conversation.*`. Defaults to
-    /// every type except `message.created` and `message.unread`.
+    /// every type except `message.created`, `message.unread` and `notice.created`.
     #[arg(long = "type", value_delimiter = ',', value_name = "TYPE")]
     pub types: Vec<String>,
 }

@@ -20,6 +20,7 @@ const EVENT_TYPES = [
   ...["opened", "assigned", "transferred", "closed", "abandoned", "rated", "tagged", "disposition_set"]
     .map((name) => `conversation.${name}`),
   "message.created",
+  "notice.created",
   "agent.status_changed",
 ];
 

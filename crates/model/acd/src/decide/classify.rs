@@ -172,7 +172,7 @@ fn wait_after_classification(
     waiting
 }
 
-fn system_order(why: &str, to: Option<&QueueId>) -> Box<RoutingDirective> {
+pub(super) fn system_order(why: &str, to: Option<&QueueId>) -> Box<RoutingDirective> {
     Box::new(RoutingDirective {
         by: Author::System,
         reason: why.into(),

@@ -46,7 +46,7 @@ pub(super) fn close(batch: &mut EventBatch<'_>, close: &Close) -> Result<Command
     let reason = Some(close.reason.as_str()).filter(|reason| !reason.is_empty());
     match &conversation.phase {
         Phase::Queued(_) | Phase::Offered(_) if by == Author::Customer => {
-            let abandoned_at = conversation.disconnect.map_or(batch.now(), |gone| gone.at);
+            let abandoned_at = conversation.abandoned_at(batch.now());
             abandon_with_reason(batch, conversation, abandoned_at, reason);
         }
         phase => {

@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use mutants::mutant;
 
+use super::asynchronous::{add_closed_notice, make_asynchronous};
 use super::send::store_message;
+use super::transfer::initial_wait_for_agent;
 use super::{
     RETRY_MS, attributes, cached_result, check_body, check_length, check_not_quarantined,
     check_ownership, classify, find, request, wrong_state,
@@ -27,6 +29,7 @@ use crate::items::Items;
 use crate::queue_stats::CustomerRecord;
 use crate::refusal::Refusal;
 use crate::reply::{CommandResult, Opened};
+use crate::routing_decisions::RoutingMethod;
 use crate::state::{CONVERSATIONS_MAX, State};
 use crate::transcript::{Author, ItemKind, Message, NoticeKind};
 use types::ids::{
@@ -124,6 +127,9 @@ fn join_conversation(
     open: &Open,
 ) -> Result<Opened, Refusal> {
     check_not_quarantined(conversation)?;
+    if open.asynchronous {
+        make_asynchronous(batch, conversation);
+    }
     let described = classify::update_customer_details(batch, conversation, open);
     let conversation = described.as_deref().unwrap_or(conversation);
     let sent = open
@@ -185,9 +191,8 @@ fn create_conversation(
     check_home_cell(state, record, open)?;
     let route = choose_route((state.meta.config_version, config), account, open);
     let queue = route.queue.clone();
-    let rules = check_queue(state, config, &queue)?;
-    check_hours(open, &queue, rules)?;
-    let conversation = new_conversation(
+    let rules = admit(state, config, &queue, open)?;
+    let mut conversation = new_conversation(
         batch,
         record,
         open,
@@ -195,6 +200,9 @@ fn create_conversation(
         &account.channel,
         (&route, rules),
     );
+    if let Some(to) = &open.agent {
+        conversation.phase = Phase::Queued(initial_wait_for_agent(batch, &conversation, to)?);
+    }
     let conversation = Arc::new(conversation);
     batch.push(Event::Opened {
         conversation: conversation.clone(),
@@ -206,9 +214,9 @@ fn create_conversation(
         .map(|body| store_message(batch, &conversation, first_message(open, body)))
         .transpose()?;
     let mut text = Arc::default();
-    if !open.bot_first {
+    if conversation.phase != Phase::Bot {
         batch.count(&conversation, CounterDelta::Entered);
-        text = add_greeting(batch, &conversation, rules, open.staffed_elsewhere);
+        text = announce(batch, &conversation, rules, open);
     }
     let sequence = sent.map(|sent| sent.sequence);
     Ok(Opened {
@@ -218,6 +226,48 @@ fn create_conversation(
         existing: false,
         text,
     })
+}
+
+/// Returns a queue's rules if it accepts a new conversation. An asynchronous conversation may wait
+/// in a closed or paused queue.
+fn admit<'p>(
+    state: &State,
+    config: &'p RoutingConfig,
+    queue: &QueueId,
+    open: &Open,
+) -> Result<&'p QueueConfig, Refusal> {
+    if let Some(rules) = config.queues.get(queue).filter(|_| open.asynchronous) {
+        return check_not_full(state, queue, rules).map(|()| rules);
+    }
+    let rules = check_queue(state, config, queue)?;
+    check_hours(open, queue, rules).map(|()| rules)
+}
+
+/// Records why a new conversation waits, and returns the text of the notice to its customer, if any.
+fn announce(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    rules: &QueueConfig,
+    open: &Open,
+) -> Arc<str> {
+    if open.agent.is_some() {
+        if let Some(agent) = conversation.exclusive_agent().cloned() {
+            let order = classify::system_order("", None);
+            batch.record_decision(
+                conversation,
+                RoutingMethod::ToPersonalQueue,
+                Some(agent),
+                order,
+            );
+        }
+        return Arc::default();
+    }
+    match &open.closed {
+        Some(closed) if closed.queue == conversation.queue => {
+            add_closed_notice(batch, conversation, rules, closed)
+        }
+        _ => add_greeting(batch, conversation, rules, open.staffed_elsewhere),
+    }
 }
 
 /// Refuses a customer whose hash bucket (the partition that decides which cell serves them) belongs
@@ -480,8 +530,9 @@ fn new_conversation(
             .map(|topic| topic.as_str().into())
             .collect(),
         attributes: attributes::declared_only(config, open),
-        unclassified: open.body.is_none() && open.queue.is_none(),
+        unclassified: open.body.is_none() && open.queue.is_none() && open.agent.is_none(),
         synthetic: open.synthetic,
+        asynchronous: open.asynchronous,
         previous: record.and_then(|record| record.last).or(open.previous),
         created_at: meta.now,
         created_wall_ms: meta.wall_ms,

@@ -100,7 +100,7 @@ pub(super) fn store_message(
     } else {
         STAFF_LIMIT
     };
-    conversation.check_room(limit, message.body.bytes.len())?;
+    conversation.check_room(limit, message.body.size_bytes())?;
     let is_first_response =
         matches!(message.author, Author::Agent(_)) && conversation.first_response_at.is_none();
     let sequence = batch.push_item(conversation, ItemKind::Message(message));

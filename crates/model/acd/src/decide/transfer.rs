@@ -274,6 +274,41 @@ pub(super) fn route_to_named_agent(
     Ok(DirectRouting::Wait(held))
 }
 
+/// Returns how a new conversation waits for the agent that its `Open` names.
+///
+/// It waits in the agent's personal queue. If they are signed out or have too little of their shift
+/// left, any agent may take it, as if they had left afterward. A remote agent's cell reports that
+/// in its reply to the remote agent request.
+///
+/// # Errors
+/// Returns a refusal if the agent is unknown or could never take the conversation.
+pub(super) fn initial_wait_for_agent(
+    batch: &EventBatch<'_>,
+    conversation: &Conversation,
+    to: &AgentTarget,
+) -> Result<Waiting, Refusal> {
+    let (state, queue) = (batch.state, &conversation.queue);
+    let agent = find_agent(state, &to.agent)?;
+    check_residency(agent, state.work_of(conversation))?;
+    if !state.is_skilled_for(&agent.profile, queue) {
+        return Err(Refusal::AgentNotSkilled {
+            agent: agent.name.clone(),
+            queue: queue.clone(),
+        });
+    }
+    check_can_ever_take(batch, conversation, &agent.name)?;
+    let is_working =
+        agent.session.is_some() && agent.shift == Shift::On && agent.has_time_for(queue);
+    let exclusivity = match is_working || to.is_remote(state.meta.cell) {
+        true => Exclusivity::PersonalQueue,
+        false => Exclusivity::No,
+    };
+    Ok(Waiting {
+        prefer: Some(agent.name.clone()),
+        exclusivity,
+    })
+}
+
 /// Queues a conversation exclusively for one agent and raises its owner epoch, which fences out the
 /// previous owner.
 pub(super) fn wait_for_agent(

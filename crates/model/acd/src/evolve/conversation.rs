@@ -108,12 +108,12 @@ impl State {
             return;
         };
         record.items.push(item);
+        record.message_bytes += item.size_bytes() as u64;
         let Some(message) = item.message() else {
             return;
         };
         defects::trip(defects::InjectionPoint::Evolve, &message.body.bytes);
         record.messages += 1;
-        record.message_bytes += message.body.bytes.len() as u64;
         if matches!(message.author, Author::Agent(_)) && record.first_response_at.is_none() {
             record.first_response_at = Some(item.at);
         }
@@ -301,6 +301,13 @@ impl State {
             record.attached_once = true;
         }
         self.refresh_deadline(id.index);
+    }
+
+    pub(super) fn make_asynchronous(&mut self, id: ConversationId) {
+        if let Some(record) = self.conversations.get_mut(&id.index) {
+            record.asynchronous = true;
+        }
+        self.reschedule_deadline(&crate::event::DeadlineSubject::Conversation(id.index));
     }
 
     pub(super) fn record_warning(&mut self, id: ConversationId, warning: Warning) {

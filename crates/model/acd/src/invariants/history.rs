@@ -195,6 +195,8 @@ fn label(command: &Command) -> &'static str {
         Command::Close(_) => "close",
         Command::Rate(_) => "rate",
         Command::HandOff(_) => "hand off",
+        Command::KeepWaiting(_) => "keep waiting",
+        Command::PostNotice(_) => "post notice",
         Command::LogIn(_) => "log in",
         Command::LogOut(_) => "log out",
         Command::SetStatus(_) => "set status",

@@ -207,6 +207,9 @@ pub(super) fn abandon_timeout_in_any_phase(
     state: &State,
     found: &Conversation,
 ) -> Option<(CellTime, u64)> {
+    if found.asynchronous {
+        return None;
+    }
     let config = state.routing_config_at(found.pinned);
     let pinned = config.and_then(|config| config.channels.get(&found.channel));
     let channel = pinned.unwrap_or_else(|| state.channel(&found.channel));

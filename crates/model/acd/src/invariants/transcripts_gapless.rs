@@ -67,9 +67,8 @@ fn is_consistent(conversation: &Conversation) -> bool {
         .zip(1_u64..)
         .all(|(remark, n)| remark.number == n);
     let messages = items.iter().filter_map(|item| item.message());
-    let (count, bytes) = messages.fold((0, 0), |(n, bytes), message| {
-        (n + 1, bytes + message.body.bytes.len() as u64)
-    });
+    let count = messages.count() as u32;
+    let bytes: u64 = items.iter().map(|item| item.size_bytes() as u64).sum();
     let noted: u64 = remarks
         .iter()
         .map(|remark| remark.body.bytes.len() as u64)

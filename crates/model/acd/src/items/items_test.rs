@@ -59,15 +59,23 @@ fn instances() -> impl Strategy<Value = Option<Box<ClientInstance>>> {
 }
 
 fn messages() -> impl Strategy<Value = ItemKind> {
-    let body = proptest::collection::vec(any::<u8>(), 0..400);
+    let file = |(name, size_bytes): (String, u64)| Attachment {
+        id: format!("{size_bytes:064x}").into(),
+        name: name.into(),
+        content_type: "image/png".into(),
+        size_bytes,
+    };
+    let files = proptest::collection::vec((".{0,150}", numbers()), 0..2);
+    let body = (proptest::collection::vec(any::<u8>(), 0..400), files);
     (ids(), authors(), any::<u32>(), body, numbers(), instances()).prop_map(
-        |(id, author, key_id, bytes, sent_ms, instance)| {
+        move |(id, author, key_id, (bytes, files), sent_ms, instance)| {
             ItemKind::Message(Message {
                 id,
                 author,
                 body: Body {
                     key_id,
                     bytes: bytes.into(),
+                    attachments: files.into_iter().map(file).collect(),
                 },
                 sent_ms,
                 instance,
@@ -91,7 +99,12 @@ fn events() -> impl Strategy<Value = ItemKind> {
         HoldReason::CustomerSilent,
         HoldReason::AgentLost,
     ]);
-    let notice = proptest::sample::select(vec![NoticeKind::Greeting, NoticeKind::NoAgents]);
+    let notice = proptest::sample::select(vec![
+        NoticeKind::Greeting,
+        NoticeKind::NoAgents,
+        NoticeKind::Closed,
+        NoticeKind::Posted,
+    ]);
     prop_oneof![
         (names(), ".{0,30}").prop_map(|(agent, shown)| ItemKind::Joined {
             agent: name(&agent),

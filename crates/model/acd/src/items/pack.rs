@@ -4,7 +4,7 @@
 //! An item starts with one byte that holds the kind and four flags, followed by the sequence
 //! number, the timestamps and the kind-specific fields. Numbers are varints with seven bits per
 //! byte. Texts from the routing configuration and long names are stored in a per-transcript string
-//! table and referenced by index. User-written text comes last.
+//! table and referenced by index. A message's attachments and user-written text come last.
 //!
 //! Packing round-trips exactly, and unpacking invalid bytes never panics. `items` stores the packed
 //! items, and the `codec` crate defines the persistent format.
@@ -13,7 +13,9 @@ use std::sync::Arc;
 
 use crate::command::ClientInstance;
 use crate::transcript::{Author, HoldReason, Item, ItemKind, Message, NoticeKind, RequeueReason};
-use types::ids::{AgentId, Body, CellTime, DeviceId, QueueId, RequestId, Sequence, StaffId};
+use types::ids::{
+    AgentId, Attachment, Body, CellTime, DeviceId, QueueId, RequestId, Sequence, StaffId,
+};
 
 /// Number of most recent string table entries that a lookup searches. A transcript has few names,
 /// and the limit keeps a client that changes its name with every message from making each message
@@ -46,6 +48,8 @@ const CLOSED: u8 = 9;
 const BY_UUID: u8 = 0x10;
 /// Flag: the message identifies the client device that sent it.
 const WITH_INSTANCE: u8 = 0x20;
+/// Flag: the message has attachments.
+const WITH_ATTACHMENTS: u8 = 0x40;
 /// Flag: the closing item has a reason.
 const WITH_REASON: u8 = 0x10;
 
@@ -124,6 +128,9 @@ pub(super) fn pack(item: &Item, context: &mut PackContext) -> Arc<[u8]> {
         ItemKind::Message(message) => {
             head.message(message, item.wall_ms, context);
             tail = &message.body.bytes;
+            if !message.body.attachments.is_empty() {
+                return head.finish(&[&pack_attachments(&message.body.attachments), tail].concat());
+            }
         }
         ItemKind::Joined {
             agent,
@@ -147,6 +154,25 @@ pub(super) fn pack(item: &Item, context: &mut PackContext) -> Arc<[u8]> {
         }
     }
     head.finish(tail)
+}
+
+/// Packs a list of attachments, which may be too long for an item's header.
+fn pack_attachments(attachments: &[Attachment]) -> Vec<u8> {
+    let number = |packed: &mut Vec<u8>, number: u64| {
+        let mut writer = ItemWriter::new();
+        writer.number(number);
+        packed.extend_from_slice(&writer.bytes[..writer.length]);
+    };
+    let mut packed = Vec::new();
+    number(&mut packed, attachments.len() as u64);
+    for file in attachments {
+        for text in [&file.id, &file.name, &file.content_type] {
+            number(&mut packed, text.len() as u64);
+            packed.extend_from_slice(text.as_bytes());
+        }
+        number(&mut packed, file.size_bytes);
+    }
+    packed
 }
 
 /// Unpacks an item. Returns `None` if the bytes are not a valid item.
@@ -336,12 +362,25 @@ impl<'b> Reader<'b> {
         }
     }
 
+    fn string(&mut self) -> Option<&'b str> {
+        let length = usize::try_from(self.number()?).ok()?;
+        std::str::from_utf8(self.take(length)?).ok()
+    }
+
+    fn attachment(&mut self) -> Option<Attachment> {
+        Some(Attachment {
+            id: self.string()?.into(),
+            name: self.string()?.into(),
+            content_type: self.string()?.into(),
+            size_bytes: self.number()?,
+        })
+    }
+
     fn message(&mut self, first: u8, wall_ms: u64, context: &PackContext) -> Option<Message> {
         let id = if first & BY_UUID != 0 {
             RequestId::from_uuid(self.take(16)?.try_into().ok()?)
         } else {
-            let length = usize::try_from(self.number()?).ok()?;
-            RequestId::new(std::str::from_utf8(self.take(length)?).ok()?).ok()?
+            RequestId::new(self.string()?).ok()?
         };
         let author = self.author(context)?;
         let sent_ms = self.difference(wall_ms)?;
@@ -354,12 +393,20 @@ impl<'b> Reader<'b> {
             None
         };
         let key_id = u32::try_from(self.number()?).ok()?;
+        let attachments = if first & WITH_ATTACHMENTS != 0 {
+            (0..self.number()?)
+                .map(|_| self.attachment())
+                .collect::<Option<_>>()?
+        } else {
+            Box::default()
+        };
         Some(Message {
             id,
             author,
             body: Body {
                 key_id,
                 bytes: Arc::from(self.rest()),
+                attachments,
             },
             sent_ms,
             instance,
@@ -391,7 +438,8 @@ fn kind_byte(kind: &ItemKind) -> u8 {
     match kind {
         ItemKind::Message(message) => {
             let by_uuid = flag(message.id.as_uuid().is_some(), BY_UUID);
-            MESSAGE | by_uuid | flag(message.instance.is_some(), WITH_INSTANCE)
+            let with_files = flag(!message.body.attachments.is_empty(), WITH_ATTACHMENTS);
+            MESSAGE | by_uuid | with_files | flag(message.instance.is_some(), WITH_INSTANCE)
         }
         ItemKind::Joined { .. } => JOINED,
         ItemKind::Requeued { .. } => REQUEUED,
@@ -448,6 +496,8 @@ fn notice_byte(kind: NoticeKind) -> u8 {
     match kind {
         NoticeKind::Greeting => 0,
         NoticeKind::NoAgents => 1,
+        NoticeKind::Closed => 2,
+        NoticeKind::Posted => 3,
     }
 }
 
@@ -455,6 +505,8 @@ fn notice_kind(byte: u8) -> Option<NoticeKind> {
     Some(match byte {
         0 => NoticeKind::Greeting,
         1 => NoticeKind::NoAgents,
+        2 => NoticeKind::Closed,
+        3 => NoticeKind::Posted,
         _ => return None,
     })
 }

@@ -10,9 +10,9 @@ use acd::agent::Shift;
 use acd::archive::ArchivedUpto;
 use acd::command::{
     Accept, AgentStatus, Assign, Classify, Close, Command, CustomerPresence, Decline, Entry,
-    HandOff, IntakeMatches, LeaderStarted, Lease, LeaseState, LogIn, LogOut, Note, OfferRef, Open,
-    OutOfHours, OverflowQueue, OwnerAction, QueueAction, Rate, Requeue, RoutingHookResult, Send,
-    SetShift, SetStatus, Tick, Transfer, TransferTarget, Unquarantine,
+    HandOff, IntakeMatches, KeepWaiting, LeaderStarted, Lease, LeaseState, LogIn, LogOut, Note,
+    OfferRef, Open, OutOfHours, OverflowQueue, OwnerAction, PostNotice, QueueAction, Rate, Requeue,
+    RoutingHookResult, Send, SetShift, SetStatus, Tick, Transfer, TransferTarget, Unquarantine,
 };
 use proto_internal::store::v1::{self as pb, entry::Command as Stored};
 use types::buckets::{BucketSet, OwnedBuckets};
@@ -58,6 +58,8 @@ fn command(stored: &Stored) -> DecodeResult<Command> {
         Stored::Close(cmd) => Command::Close(close(cmd)?),
         Stored::Rate(cmd) => Command::Rate(rate(cmd)?),
         Stored::HandOff(cmd) => Command::HandOff(hand_off(cmd)?),
+        Stored::KeepWaiting(cmd) => Command::KeepWaiting(keep_waiting(cmd)?),
+        Stored::PostNotice(cmd) => Command::PostNotice(post_notice(cmd)?),
         Stored::LogIn(cmd) => Command::LogIn(log_in(cmd)?),
         Stored::SignOutAgent(cmd) => Command::SignOutAgent(sign_out_agent(cmd)?),
         Stored::LogOut(cmd) => Command::LogOut(log_out(cmd)?),
@@ -217,6 +219,13 @@ fn open(stored: &pb::Open) -> DecodeResult<Open> {
         boost_ms: stored.boost_ms,
         bot_first: stored.bot_first,
         synthetic: stored.synthetic,
+        asynchronous: stored.asynchronous,
+        agent: stored
+            .agent
+            .as_ref()
+            .map(cross_cell::agent_target)
+            .transpose()?
+            .map(Box::new),
         body: stored.body.as_ref().map(body),
         sent_ms: stored.sent_ms,
         instance: instance(stored.instance.as_ref())?,
@@ -251,6 +260,7 @@ fn out_of_hours(stored: &pb::OutOfHours) -> DecodeResult<Box<OutOfHours>> {
     Ok(Box::new(OutOfHours {
         queue: name(&stored.queue, "closed.queue")?,
         opens_wall_ms: stored.opens_wall_ms,
+        opens_local: stored.opens_local.clone(),
     }))
 }
 
@@ -301,6 +311,21 @@ fn rate(stored: &pb::Rate) -> DecodeResult<Rate> {
         request_id: request_id(stored.request_id.as_ref())?,
         score: stored.score,
         comment: stored.comment.clone(),
+    })
+}
+
+fn keep_waiting(stored: &pb::KeepWaiting) -> DecodeResult<KeepWaiting> {
+    Ok(KeepWaiting {
+        conversation: conversation(stored.conversation.as_ref())?,
+        request_id: request_id(stored.request_id.as_ref())?,
+    })
+}
+
+fn post_notice(stored: &pb::PostNotice) -> DecodeResult<PostNotice> {
+    Ok(PostNotice {
+        conversation: conversation(stored.conversation.as_ref())?,
+        request_id: request_id(stored.request_id.as_ref())?,
+        text: stored.text.clone(),
     })
 }
 

@@ -5,8 +5,9 @@
 use acd::archive::ArchivedUpto;
 use acd::command::{
     Accept, AgentStatus, Assign, Classify, Close, Command, CustomerPresence, Decline, Entry,
-    HandOff, LeaderStarted, Lease, LeaseState, LogIn, LogOut, Note, OfferRef, Open, OwnerAction,
-    QueueAction, Rate, Requeue, Send, SetStatus, Transfer, TransferTarget, Unquarantine,
+    HandOff, KeepWaiting, LeaderStarted, Lease, LeaseState, LogIn, LogOut, Note, OfferRef, Open,
+    OwnerAction, PostNotice, QueueAction, Rate, Requeue, Send, SetStatus, Transfer, TransferTarget,
+    Unquarantine,
 };
 use proto_internal::store::v1::{self as pb, entry::Command as Stored};
 use types::buckets::OwnedBuckets;
@@ -57,6 +58,8 @@ fn command(command: &Command) -> Stored {
         Command::Close(cmd) => Stored::Close(close(cmd)),
         Command::Rate(cmd) => Stored::Rate(rate(cmd)),
         Command::HandOff(cmd) => Stored::HandOff(hand_off(cmd)),
+        Command::KeepWaiting(cmd) => Stored::KeepWaiting(keep_waiting(cmd)),
+        Command::PostNotice(cmd) => Stored::PostNotice(post_notice(cmd)),
         Command::LogIn(cmd) => Stored::LogIn(log_in(cmd)),
         Command::SignOutAgent(cmd) => Stored::SignOutAgent(sign_out_agent(cmd)),
         Command::LogOut(cmd) => Stored::LogOut(log_out(cmd)),
@@ -180,6 +183,8 @@ fn open(open: &Open) -> pb::Open {
         boost_ms: open.boost_ms,
         bot_first: open.bot_first,
         synthetic: open.synthetic,
+        asynchronous: open.asynchronous,
+        agent: open.agent.as_deref().map(cross_cell::agent_target_to_wire),
         body: open.body.as_ref().map(body_to_wire),
         sent_ms: open.sent_ms,
         instance: open.instance.as_ref().map(instance_to_wire),
@@ -205,6 +210,7 @@ fn open(open: &Open) -> pb::Open {
         closed: open.closed.as_ref().map(|closed| pb::OutOfHours {
             queue: closed.queue.to_string(),
             opens_wall_ms: closed.opens_wall_ms,
+            opens_local: closed.opens_local.clone(),
         }),
     }
 }
@@ -251,6 +257,21 @@ fn rate(rate: &Rate) -> pb::Rate {
         request_id: Some(request_id_to_wire(&rate.request_id)),
         score: rate.score,
         comment: rate.comment.clone(),
+    }
+}
+
+fn keep_waiting(keep: &KeepWaiting) -> pb::KeepWaiting {
+    pb::KeepWaiting {
+        conversation: Some(conversation_to_wire(keep.conversation)),
+        request_id: Some(request_id_to_wire(&keep.request_id)),
+    }
+}
+
+fn post_notice(notice: &PostNotice) -> pb::PostNotice {
+    pb::PostNotice {
+        conversation: Some(conversation_to_wire(notice.conversation)),
+        request_id: Some(request_id_to_wire(&notice.request_id)),
+        text: notice.text.clone(),
     }
 }
 

@@ -105,6 +105,9 @@ fn channel(stored: &pb::ChannelConfig) -> ChannelConfig {
         abandon_timeout_ms: stored.abandon_timeout_ms,
         abandon_timeout_outage_ms: stored.abandon_timeout_outage_ms,
         short_abandon_ms: stored.short_abandon_ms,
+        anonymous_visitors: stored
+            .anonymous_visitors
+            .unwrap_or(ChannelConfig::defaults_for(&stored.id).anonymous_visitors),
     }
 }
 
@@ -238,6 +241,7 @@ fn overflow_step(stored: &pb::OverflowStep) -> DecodeResult<OverflowStep> {
             below_target: stored.below_target,
             site_degraded: stored.site_degraded,
         },
+        callback: stored.callback,
     })
 }
 

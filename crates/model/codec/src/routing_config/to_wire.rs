@@ -71,6 +71,8 @@ fn rows<K: Display, V, R>(table: &BTreeMap<K, V>, row: impl Fn(String, &V) -> R)
 }
 
 fn channel(id: String, channel: &ChannelConfig) -> pb::ChannelConfig {
+    let is_default =
+        channel.anonymous_visitors == ChannelConfig::defaults_for(&id).anonymous_visitors;
     pb::ChannelConfig {
         id,
         cost: channel.cost,
@@ -79,6 +81,7 @@ fn channel(id: String, channel: &ChannelConfig) -> pb::ChannelConfig {
         abandon_timeout_ms: channel.abandon_timeout_ms,
         abandon_timeout_outage_ms: channel.abandon_timeout_outage_ms,
         short_abandon_ms: channel.short_abandon_ms,
+        anonymous_visitors: (!is_default).then_some(channel.anonymous_visitors),
     }
 }
 
@@ -182,6 +185,7 @@ fn overflow_step(step: &OverflowStep) -> pb::OverflowStep {
         }),
         below_target: trigger.below_target,
         site_degraded: trigger.site_degraded,
+        callback: step.callback,
     }
 }
 

@@ -92,6 +92,7 @@ pub(super) fn overflow_steps<'d>(
             "pools",
             "agents",
             "any_agent",
+            "callback",
         ];
         reader.reject_unknown_keys(&row, &keys);
         let after_ms = reader.required_duration(&row, "after").unwrap_or_default();
@@ -101,6 +102,7 @@ pub(super) fn overflow_steps<'d>(
             after_ms,
             trigger: early,
             requires: requires.clone(),
+            callback: reader.flag(&row, "callback").unwrap_or(false),
         });
     }
     steps
@@ -274,6 +276,9 @@ fn render_step(before: &[Requirement], step: &OverflowStep) -> String {
     }
     if was_removed(|one| matches!(one, Requirement::Condition(_))) {
         keys.push("agents = \"\"".to_owned());
+    }
+    if step.callback {
+        keys.push("callback = true".to_owned());
     }
     format!("{{ {} }}", keys.join(", "))
 }

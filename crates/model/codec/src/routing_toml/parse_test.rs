@@ -125,8 +125,8 @@ fn misnamed_overflow_steps_are_rejected_with_hint() {
 }
 
 #[test]
-fn callback_bot_and_ticket_overflow_are_reported_as_unsupported() {
-    for action in ["callback", "bot", "ticket"] {
+fn bot_and_ticket_overflow_are_reported_as_unsupported() {
+    for action in ["bot", "ticket"] {
         let step = format!(
             "languages = {{ de = 3 }}\noverflow = [{{ after = \"2m\", {action} = true, any_agent = true }}]"
         );
@@ -631,4 +631,24 @@ fn dotted_keys_in_nested_inline_tables_are_refused() {
         let found = (errors[0].line, errors[0].message.as_str());
         assert_eq!(found, (2, "nested more than 32 levels deep"));
     }
+}
+
+#[test]
+fn only_web_and_app_channels_admit_anonymous_visitors_by_default() {
+    let admits = |name: &str, keys: &str| {
+        let channel = format!("[channel.{name}]\n{keys}\n[channel.web]");
+        let config = parse(&SMALL.replacen("[channel.web]", &channel, 1)).unwrap();
+        config.channels[&name.parse().unwrap()].anonymous_visitors
+    };
+    assert!(admits("app", "") && admits("web-demo", ""));
+    assert!(!admits("email", "") && !admits("webinar", "") && !admits("sms-web", ""));
+    assert!(admits("kiosk", "anonymous_visitors = true"));
+    assert!(!admits("app", "anonymous_visitors = false"));
+}
+
+#[test]
+fn overflow_step_may_only_offer_a_callback() {
+    let step = "languages = { de = 3 }\noverflow = [{ after = \"2m\", callback = true }]";
+    let config = parse(&SMALL.replacen("languages = { de = 3 }", step, 1)).unwrap();
+    assert!(config.queues[&"orders".parse().unwrap()].overflow[0].callback);
 }

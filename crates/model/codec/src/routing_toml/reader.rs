@@ -17,7 +17,7 @@ use super::values;
 /// Keys that suggest a misnamed or misplaced overflow step.
 const MISPLACED_OVERFLOW_KEYS: [&str; 4] = ["step", "steps", "overflow", "action"];
 /// Overflow actions that are planned but not implemented.
-const UNSUPPORTED_OVERFLOW_ACTIONS: [&str; 4] = ["callback", "bot", "ticket", "notice"];
+const UNSUPPORTED_OVERFLOW_ACTIONS: [&str; 3] = ["bot", "ticket", "notice"];
 
 /// A table in the document, with its key path.
 pub(super) struct TomlSection<'d> {

@@ -137,6 +137,7 @@ fn channel(builder: &mut TomlBuilder, channel: &ChannelConfig) {
     builder.duration("abandon_timeout", channel.abandon_timeout_ms);
     builder.duration("abandon_timeout_outage", channel.abandon_timeout_outage_ms);
     builder.duration("short_abandon", channel.short_abandon_ms);
+    builder.plain("anonymous_visitors", channel.anonymous_visitors);
 }
 
 fn rule(builder: &mut TomlBuilder, rule: &IntakeRule) {

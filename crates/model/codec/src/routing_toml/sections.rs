@@ -246,6 +246,7 @@ fn channel<'d>(reader: &mut TomlReader<'d>, table: &TomlSection<'d>) -> Option<C
             "abandon_timeout",
             "abandon_timeout_outage",
             "short_abandon",
+            "anonymous_visitors",
         ],
     );
     let defaults = ChannelConfig::defaults_for(table.name());
@@ -264,6 +265,9 @@ fn channel<'d>(reader: &mut TomlReader<'d>, table: &TomlSection<'d>) -> Option<C
         short_abandon_ms: reader
             .duration(table, "short_abandon")
             .unwrap_or(defaults.short_abandon_ms),
+        anonymous_visitors: reader
+            .flag(table, "anonymous_visitors")
+            .unwrap_or(defaults.anonymous_visitors),
     })
 }
 

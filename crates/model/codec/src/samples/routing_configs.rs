@@ -116,6 +116,7 @@ fn overflow_steps(first: &[Requirement], steps: Vec<Step>) -> Vec<OverflowStep> 
             after_ms,
             trigger,
             requires: requires.clone(),
+            callback: pick % 2 == 0,
         }
     });
     steps.collect()
@@ -394,6 +395,7 @@ fn channels() -> impl Strategy<Value = ChannelConfig> {
                     abandon_timeout_ms,
                     abandon_timeout_outage_ms,
                     short_abandon_ms,
+                    anonymous_visitors: cost % 2 == 0,
                 }
             },
         )

@@ -46,6 +46,7 @@ pub(crate) fn conversation(stored: &pb::Conversation) -> DecodeResult<Conversati
         attributes: attributes(&stored.attributes)?.into(),
         unclassified: stored.unclassified,
         synthetic: stored.synthetic,
+        asynchronous: stored.asynchronous,
         previous: optional_conversation(stored.previous.as_ref()),
         created_at: CellTime(stored.created_at_ms),
         created_wall_ms: stored.created_wall_ms,
@@ -296,6 +297,8 @@ fn item(stored: &pb::TranscriptItem) -> DecodeResult<Item> {
             let kind = match notice.kind() {
                 pb::NoticeKind::Greeting => NoticeKind::Greeting,
                 pb::NoticeKind::NoAgents => NoticeKind::NoAgents,
+                pb::NoticeKind::Closed => NoticeKind::Closed,
+                pb::NoticeKind::Posted => NoticeKind::Posted,
                 pb::NoticeKind::Unspecified => return Err(bad_enum("notice.kind", notice.kind)),
             };
             ItemKind::Notice {

@@ -43,6 +43,7 @@ pub(crate) fn conversation(value: &Conversation) -> pb::Conversation {
         attributes: attributes_to_wire(&value.attributes),
         unclassified: value.unclassified,
         synthetic: value.synthetic,
+        asynchronous: value.asynchronous,
         previous: value.previous.map(conversation_to_wire),
         created_at_ms: value.created_at.0,
         created_wall_ms: value.created_wall_ms,
@@ -258,6 +259,8 @@ pub(crate) fn item(item: &Item) -> pb::TranscriptItem {
             let kind = match kind {
                 NoticeKind::Greeting => pb::NoticeKind::Greeting,
                 NoticeKind::NoAgents => pb::NoticeKind::NoAgents,
+                NoticeKind::Closed => pb::NoticeKind::Closed,
+                NoticeKind::Posted => pb::NoticeKind::Posted,
             };
             Kind::Notice(pb::ItemNotice {
                 kind: kind.into(),

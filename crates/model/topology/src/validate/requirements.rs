@@ -71,7 +71,8 @@ pub(super) fn check_catch_all(
     errors.add(path.key("overflow"), problem);
 }
 
-/// Checks that an overflow step starts later than the previous step and makes more agents eligible.
+/// Checks that an overflow step starts later than the previous step, and makes more agents eligible
+/// or offers a callback.
 fn check_step(
     path: &RoutingKeyPath,
     (before_ms, before): (u64, &Vec<Requirement>),
@@ -102,7 +103,7 @@ fn check_step(
     }
     if !are_implied(&step.requires, before) {
         errors.add(path.clone(), ValidationProblem::OverflowStepNarrows);
-    } else if step.requires == *before {
+    } else if step.requires == *before && !step.callback {
         errors.add(path.clone(), ValidationProblem::OverflowStepRedundant);
     }
 }

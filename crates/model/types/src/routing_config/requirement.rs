@@ -132,11 +132,15 @@ pub fn are_implied(requires: &[Requirement], others: &[Requirement]) -> bool {
 
 impl QueueConfig {
     /// Returns the last overflow step at which every eligible agent still meets `requires`, or 0 if
-    /// there is no such step.
+    /// there is no such step. A step that only offers a callback does not count, because equal
+    /// requirements do not show that a conversation has reached it.
     pub fn step_within(&self, requires: &[Requirement]) -> usize {
-        let mut steps = (0..=self.overflow.len()).rev();
-        let within = steps.find(|step| are_implied(requires, self.requirements_at(*step)));
-        within.unwrap_or(0)
+        let mut steps = self.overflow.iter().enumerate().rev();
+        let within = steps.find(|(before, step)| {
+            let is_callback_only = step.callback && step.requires == self.requirements_at(*before);
+            !is_callback_only && are_implied(requires, &step.requires)
+        });
+        within.map_or(0, |(before, _)| before + 1)
     }
 
     /// Returns the skills and languages by which the strategy ranks agents, if it ranks by level.
@@ -168,6 +172,8 @@ pub struct OverflowStep {
     /// The requirements from this step on. Every agent who was eligible before must remain
     /// eligible.
     pub requires: Vec<Requirement>,
+    /// Whether customers are offered a callback from this step on.
+    pub callback: bool,
 }
 
 /// Conditions that apply an overflow step to all waiting conversations. Any one of them is

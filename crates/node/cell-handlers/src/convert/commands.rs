@@ -6,19 +6,21 @@
 use std::str::FromStr;
 
 use acd::command::{
-    Accept, Actor, AgentStatus, AgentTarget, ClientInstance, Close, Command, Decline, LogIn,
-    LogOut, Note, OfferRef, Open, OwnerAction, Rate, Send, SetStatus, Transfer, TransferTarget,
+    Accept, Actor, AgentStatus, AgentTarget, ClientInstance, Close, Command, Decline, KeepWaiting,
+    LogIn, LogOut, Note, OfferRef, Open, OwnerAction, PostNotice, Rate, Send, SetStatus, Transfer,
+    TransferTarget,
 };
 use proto_api::v1::agent_session_request::Request;
 use proto_api::v1::{
-    CloseRequest, EndConversationRequest, LogInRequest, OpenRequest, RateRequest, Refusal,
-    SendRequest, TransferConversationRequest, transfer_conversation_request,
+    CloseRequest, EndConversationRequest, KeepWaitingRequest, LogInRequest, OpenRequest,
+    PostNoticeRequest, RateRequest, Refusal, SendRequest, TransferConversationRequest,
+    transfer_conversation_request,
 };
 use requests::errors::field_invalid;
 use requests::validate;
 use types::ids::{
-    AgentId, Body, ConversationId, DeviceId, IdError, LogIndex, OwnerEpoch, Session, SiteId,
-    StaffId,
+    AgentId, Attachment, Body, ConversationId, DeviceId, IdError, LogIndex, OwnerEpoch, Session,
+    SiteId, StaffId,
 };
 use types::routing_config::{CustomerAttribute, RoutingConfig};
 
@@ -52,12 +54,27 @@ fn instance(device_id: &str, counter: u64) -> Result<Option<ClientInstance>, Ref
     Ok(device.map(|device| ClientInstance { device, counter }))
 }
 
+fn message_body(text: &str, attachments: &[proto_api::v1::Attachment]) -> Body {
+    let attachments = attachments.iter().map(|file| Attachment {
+        id: file.id.as_str().into(),
+        name: file.name.as_str().into(),
+        content_type: file.content_type.as_str().into(),
+        size_bytes: file.size_bytes,
+    });
+    Body {
+        attachments: attachments.collect(),
+        ..Body::plaintext(text)
+    }
+}
+
 /// Builds the command that opens a conversation. `site` is the site of the edge that received the
 /// request.
 pub fn open(request: OpenRequest, site: &str) -> Result<Open, Refusal> {
     validate::open(&request)?;
     let given = request.attributes.iter().map(attribute);
     let attributes = given.collect::<Result<Vec<_>, Refusal>>()?;
+    let agent = parse_optional("agent", &request.agent)?;
+    let has_message = !request.text.is_empty() || !request.attachments.is_empty();
     Ok(Open {
         request_id: validate::parse_request_id(&request.request_id)?,
         account: parse_field("account", &request.account)?,
@@ -71,11 +88,9 @@ pub fn open(request: OpenRequest, site: &str) -> Result<Open, Refusal> {
         boost_ms: 0,
         bot_first: false,
         synthetic: request.synthetic,
-        body: if request.text.is_empty() {
-            None
-        } else {
-            Some(Body::plaintext(&request.text))
-        },
+        asynchronous: request.asynchronous,
+        agent: agent.map(|agent| Box::new(AgentTarget::new(agent, true))),
+        body: has_message.then(|| message_body(&request.text, &request.attachments)),
         sent_ms: request.sent_ms,
         instance: instance(&request.device_id, request.device_counter)?,
         previous: None,
@@ -104,14 +119,32 @@ fn attribute(given: &proto_api::v1::CustomerAttribute) -> Result<CustomerAttribu
 
 /// Builds the command that adds a customer message to `conversation`.
 pub fn send(request: &SendRequest, conversation: ConversationId) -> Result<Command, Refusal> {
-    validate::text(&request.text)?;
+    validate::message(&request.text, &request.attachments)?;
     Ok(Command::Send(Send {
         conversation,
         request_id: validate::parse_request_id(&request.request_id)?,
         author: Actor::Customer,
-        body: Body::plaintext(&request.text),
+        body: message_body(&request.text, &request.attachments),
         sent_ms: request.sent_ms,
         instance: instance(&request.device_id, request.device_counter)?,
+    }))
+}
+
+/// Builds the command that makes a conversation asynchronous.
+pub fn keep_waiting(request: &KeepWaitingRequest) -> Result<Command, Refusal> {
+    Ok(Command::KeepWaiting(KeepWaiting {
+        conversation: validate::conversation(&request.conversation_id)?,
+        request_id: validate::parse_request_id(&request.request_id)?,
+    }))
+}
+
+/// Builds the command that adds a system notice to a conversation.
+pub fn post_notice(request: &PostNoticeRequest) -> Result<Command, Refusal> {
+    validate::post_notice(request)?;
+    Ok(Command::PostNotice(PostNotice {
+        conversation: validate::conversation(&request.conversation_id)?,
+        request_id: validate::parse_request_id(&request.request_id)?,
+        text: request.text.clone(),
     }))
 }
 
@@ -295,7 +328,7 @@ fn conversation_action(request: &Request, identity: &AgentIdentity) -> Result<Co
             conversation: validate::conversation(&action.conversation_id)?,
             request_id: validate::parse_request_id(&action.request_id)?,
             author: identity.actor(action.session, action.owner_epoch),
-            body: Body::plaintext(&action.text),
+            body: message_body(&action.text, &action.attachments),
             sent_ms: action.sent_ms,
             instance: None,
         }),

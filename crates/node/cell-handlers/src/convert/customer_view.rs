@@ -39,7 +39,7 @@ pub(crate) fn customer_item(item: TranscriptItem) -> CustomerTranscriptItem {
             author: message.author.map(customer_author),
             text: message.text,
             sent_ms: message.sent_ms,
-            attachments: Vec::new(),
+            attachments: message.attachments,
         }),
         transcript_item::Content::Change(change) => {
             // The text of any other change is a queue, an agent or an internal reason.
@@ -82,6 +82,7 @@ pub(crate) fn customer_summary(summary: ConversationSummary) -> CustomerConversa
         ended_wall_ms: summary.ended_wall_ms,
         wait_estimate: summary.wait_estimate,
         rating_comment: summary.rating_comment,
+        callback_offered: summary.callback_offered,
     }
 }
 

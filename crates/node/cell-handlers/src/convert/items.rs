@@ -12,7 +12,7 @@ use acd::transcript::{
 use proto_api::v1::author::Kind;
 use proto_api::v1::conversation_change::Kind as ChangeKind;
 use proto_api::v1::{self as api, Author, ConversationChange, InternalNote};
-use types::ids::{AgentId, Body, Sequence};
+use types::ids::{AgentId, Attachment, Body, Sequence};
 
 /// Upper estimate of the encoded size of an item or note without its text, in bytes. It covers the
 /// author's names, the request ID and the timestamps.
@@ -26,9 +26,7 @@ pub(crate) fn items_within(
     budget: usize,
 ) -> impl Iterator<Item = Item> + '_ {
     let items = conversation.items_after(Sequence(cursor), usize::MAX);
-    take_bytes(items, budget, |item| {
-        item.message().map_or(0, |message| message.body.bytes.len())
-    })
+    take_bytes(items, budget, Item::size_bytes)
 }
 
 /// Returns the notes after note number `cursor` that fit in `budget` bytes. The budget must have
@@ -153,7 +151,16 @@ fn message(
         author: Some(speakers.author(&message.author, look_up)),
         text: text(&message.body),
         sent_ms: message.sent_ms,
-        attachments: Vec::new(),
+        attachments: message.body.attachments.iter().map(attachment).collect(),
+    }
+}
+
+fn attachment(file: &Attachment) -> api::Attachment {
+    api::Attachment {
+        id: file.id.to_string(),
+        name: file.name.to_string(),
+        content_type: file.content_type.to_string(),
+        size_bytes: file.size_bytes,
     }
 }
 

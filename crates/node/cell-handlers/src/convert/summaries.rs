@@ -126,8 +126,8 @@ fn summary_at(state: StateAt<'_>, found: &Conversation, position: u64) -> Conver
         synthetic: found.synthetic,
         rating_comment: rating.map_or("", |rating| &rating.comment).to_owned(),
         close_reason: found.close_reason().map(String::from).unwrap_or_default(),
-        asynchronous: false,
-        callback_offered: false,
+        asynchronous: found.asynchronous,
+        callback_offered: state.is_callback_offered(found),
     }
 }
 

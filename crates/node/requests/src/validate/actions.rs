@@ -7,7 +7,9 @@ use proto_api::v1::agent_session_request::Request;
 use proto_api::v1::{AgentStatus, LogInRequest, Refusal};
 use types::ids::CellId;
 
-use super::{conversation, max_bytes, name, name_or_empty, offer, request_id, required, text};
+use super::{
+    conversation, max_bytes, message, name, name_or_empty, offer, request_id, required, text,
+};
 use crate::errors::field_invalid;
 use crate::limits;
 
@@ -120,7 +122,11 @@ fn action_content(request: &Request) -> Result<(), Refusal> {
             offer(&action.offer_id)?;
             max_bytes("reason", &action.reason, limits::SHORT_BYTES_MAX)
         }
-        Request::Reply(_) | Request::Note(_) => {
+        Request::Reply(action) => {
+            conversation(fields.conversation_id)?;
+            message(&action.text, &action.attachments)
+        }
+        Request::Note(_) => {
             conversation(fields.conversation_id)?;
             text(fields.draft)
         }

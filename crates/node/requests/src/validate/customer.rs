@@ -1,11 +1,15 @@
 //! Stateless validation of customer requests. Agent actions are validated in `actions`.
 
-use proto_api::v1::{CloseRequest, ErrorReason, OpenRequest, RateRequest, Refusal, SendRequest};
+use acd::command::PostNotice;
+use proto_api::v1::{
+    CloseRequest, ErrorReason, OpenRequest, PostNoticeRequest, RateRequest, Refusal, SendRequest,
+};
 use types::routing_config::BUILT_IN_ATTRIBUTES;
 use unicode_text::normalize_tag;
 
 use super::{
-    customer_id, max_bytes, max_entries, name, name_or_empty, request_id, text, text_or_empty,
+    customer_id, max_bytes, max_entries, message, name, name_or_empty, request_id, text,
+    text_or_empty,
 };
 use crate::errors::{RefusalExt, field_invalid, refusal};
 use crate::limits;
@@ -21,6 +25,7 @@ pub fn open(request: &OpenRequest) -> Result<(), Refusal> {
         limits::SHORT_BYTES_MAX,
     )?;
     name_or_empty("queue", &request.queue)?;
+    name_or_empty("agent", &request.agent)?;
     name_or_empty("language", &request.language)?;
     name_or_empty("device_id", &request.device_id)?;
     name_or_empty("time_zone", &request.time_zone)?;
@@ -44,13 +49,23 @@ pub fn open(request: &OpenRequest) -> Result<(), Refusal> {
             return Err(field_invalid("attributes", problem));
         }
     }
-    text_or_empty(&request.text)
+    match request.attachments.is_empty() {
+        true => text_or_empty(&request.text),
+        false => message(&request.text, &request.attachments),
+    }
 }
 
 /// Validates a customer message, except for its conversation ID.
 pub fn send(request: &SendRequest) -> Result<(), Refusal> {
     request_id(&request.request_id)?;
     name_or_empty("device_id", &request.device_id)?;
+    message(&request.text, &request.attachments)
+}
+
+/// Validates a system notice, except for its conversation ID.
+pub fn post_notice(request: &PostNoticeRequest) -> Result<(), Refusal> {
+    request_id(&request.request_id)?;
+    max_bytes("text", &request.text, PostNotice::TEXT_BYTES_MAX)?;
     text(&request.text)
 }
 

@@ -451,3 +451,23 @@ fn missing_owner_epoch_or_session_names_the_field() {
     assert_eq!(refused(action(&reply(5, 0))), invalid("owner_epoch"));
     assert_eq!(refused(unary_action(&reply(0, 2))), invalid("session"));
 }
+
+#[test]
+fn attachments_are_bounded_and_replace_the_text() {
+    let file = |id: &str, name: &str| proto_api::v1::Attachment {
+        id: id.repeat(64),
+        name: name.to_owned(),
+        ..Default::default()
+    };
+    assert!(super::message("", &vec![file("a", "a.png"); 10]).is_ok());
+    for files in [
+        vec![],
+        vec![file("a", "a.png"); 11],
+        vec![file("A", "a.png")],
+        vec![file("aa", "a.png")],
+        vec![file("a", "a\n.png")],
+        vec![file("a", &"n".repeat(256))],
+    ] {
+        assert!(super::message("", &files).is_err(), "{files:?}");
+    }
+}

@@ -286,6 +286,7 @@ fn agent_logout_is_reproduced() {
             after_ms: HOUR_MS,
             trigger: OverflowTrigger::default(),
             requires: vec![Requirement::Tier(2)],
+            callback: false,
         }];
         routing_config.agents.values_mut().nth(1).unwrap().tier = 2;
         setup.workload.duty_changes.push(DutyChange {

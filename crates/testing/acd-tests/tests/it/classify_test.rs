@@ -136,6 +136,7 @@ fn classification_into_closed_queue_stays_and_records_reason() {
         open.closed = Some(Box::new(OutOfHours {
             queue: queue("billing"),
             opens_wall_ms: 1_767_229_200_000,
+            opens_local: None,
         }));
     });
     assert_eq!(acd.queued_ids("sales"), [id]);

@@ -156,11 +156,13 @@ fn with_overflow() -> TestAcd {
                 after_ms: 30_000,
                 trigger: OverflowTrigger::default(),
                 requires: vec![law(2)],
+                callback: false,
             },
             OverflowStep {
                 after_ms: 60_000,
                 trigger: OverflowTrigger::default(),
                 requires: Vec::new(),
+                callback: false,
             },
         ];
     })
@@ -230,6 +232,7 @@ fn new_config_neither_removes_eligible_agents_nor_overflows_early() {
         after_ms,
         trigger: OverflowTrigger::default(),
         requires,
+        callback: false,
     };
     let last = || step(60_000, Vec::new());
     let one_more = vec![step(10_000, law(3)), step(30_000, law(2)), last()];

@@ -18,6 +18,7 @@ fn open_after_hours(acd: &mut TestAcd, customer: &str) -> Open {
         closed: Some(Box::new(OutOfHours {
             queue: queue("sales"),
             opens_wall_ms: 7_000,
+            opens_local: None,
         })),
         ..acd.open_command(customer)
     }

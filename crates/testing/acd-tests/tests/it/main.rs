@@ -15,6 +15,7 @@ mod supervisor_actions;
 mod agent_test;
 mod archive_test;
 mod assignment_test;
+mod asynchronous_test;
 mod bounds_test;
 mod bucket_ownership_test;
 mod capacity_test;

@@ -21,6 +21,7 @@ fn setup() -> TestAcd {
             after_ms: 300_000,
             trigger: OverflowTrigger::default(),
             requires: pools(&[Pool::Frontline, Pool::Reserve]),
+            callback: false,
         }];
     })
 }

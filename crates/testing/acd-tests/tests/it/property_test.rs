@@ -112,6 +112,9 @@ fn resolve(acd: &mut TestAcd, step: &Step) -> Command {
             open.account =
                 AccountId::new(["web", "app", "voice"][usize::from(step.b) % 3]).unwrap();
             open.bot_first = step.b.is_multiple_of(11);
+            open.asynchronous = step.b.is_multiple_of(13);
+            let to = AgentTarget::new(agent(chosen.agent), true);
+            open.agent = step.b.is_multiple_of(17).then(|| Box::new(to));
             open.boost_ms = u64::from(step.b) * 100;
             open.last_agent = step.a.is_multiple_of(4).then(|| agent(chosen.agent));
             open.display_name = match step.a % 32 {
@@ -185,6 +188,10 @@ fn conversation_command(acd: &mut TestAcd, step: &Step, chosen: StepTarget) -> C
         17 => Command::Hold(acd.owner_action(id, by)),
         18 => Command::Resume(acd.owner_action(id, by)),
         25 => Command::FinishWrapUp(acd.owner_action(id, by)),
+        26 if step.b % 8 == 1 => Command::KeepWaiting(KeepWaiting {
+            conversation: id,
+            request_id: acd.next_request_id(),
+        }),
         26 => Command::HandOff(HandOff {
             conversation: id,
             request_id: acd.next_request_id(),

@@ -61,6 +61,7 @@ pub(super) fn random_config(n: u16) -> RoutingConfig {
             after_ms: 20_000,
             trigger: OverflowTrigger::default(),
             requires: Vec::new(),
+            callback: false,
         }];
     }
     if n & 16_384 != 0 {

@@ -17,6 +17,7 @@ fn require_law_skill(config: &mut RoutingConfig) {
         after_ms: 3_600_000,
         trigger: OverflowTrigger::default(),
         requires: Vec::new(),
+        callback: false,
     }];
     let ana = config.agents.get_mut(&agent("ana")).unwrap();
     ana.skills.insert(skill("law"), Level(1));

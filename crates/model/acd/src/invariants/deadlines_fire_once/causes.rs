@@ -38,7 +38,7 @@ impl TimerEffects {
             Event::OfferEnded { .. } => self.offer_ended = true,
             Event::ItemAdded { .. } => self.item_added = true,
             Event::Warned { .. } => self.warned = true,
-            Event::CustomerPresence { .. } => self.presence = true,
+            Event::CustomerPresence { .. } | Event::MadeAsynchronous { .. } => self.presence = true,
             Event::AgentSkipped { .. } | Event::SkipsExpired { .. } => {
                 self.exclusions_changed = true
             }
@@ -147,6 +147,7 @@ pub(super) fn conversation_of(event: &Event) -> Option<ConversationId> {
         | Event::CustomerPresence { conversation, .. }
         | Event::Warned { conversation, .. }
         | Event::Quarantined { conversation, .. }
+        | Event::MadeAsynchronous { conversation }
         | Event::Unquarantined { conversation } => Some(*conversation),
         _ => None,
     }

@@ -1,0 +1,104 @@
+//! Asynchronous conversations, whose customer does not stay connected, and system notices.
+//!
+//! Invariant: a conversation that is asynchronous stays so. It has no abandon timeout, so the
+//! service that speaks for the customer must close it.
+
+use std::sync::Arc;
+
+use super::{cached_result, check_length, check_not_quarantined, find, request, wrong_state};
+use crate::command::{Actor, KeepWaiting, OutOfHours, PostNotice};
+use crate::conversation::{Conversation, STAFF_LIMIT};
+use crate::event::Event;
+use crate::event_batch::EventBatch;
+use crate::fingerprint::Fingerprint;
+use crate::refusal::Refusal;
+use crate::reply::{CommandResult, Sent};
+use crate::transcript::{ItemKind, NoticeKind};
+use types::routing_config::QueueConfig;
+
+/// The notice of a closed queue that has no text of its own.
+const DEFAULT_CLOSED_TEXT: &str = "We have received your message outside our opening hours and will reply when we are open again.";
+
+pub(super) fn keep_waiting(
+    batch: &mut EventBatch<'_>,
+    keep: &KeepWaiting,
+) -> Result<CommandResult, Refusal> {
+    let conversation = find(batch.state, keep.conversation)?;
+    let (by, hash) = (Actor::Customer, Fingerprint::new("keep-waiting").hash());
+    if let Some(done) = cached_result(conversation, &by, &keep.request_id, hash)? {
+        return Ok(done);
+    }
+    check_open(conversation)?;
+    make_asynchronous(batch, conversation);
+    let done = CommandResult::Nothing;
+    batch.record_reply(request(conversation, &by, &keep.request_id, hash), &done)?;
+    Ok(done)
+}
+
+pub(super) fn make_asynchronous(batch: &mut EventBatch<'_>, conversation: &Conversation) {
+    if !conversation.asynchronous {
+        batch.push(Event::MadeAsynchronous {
+            conversation: conversation.id,
+        });
+    }
+}
+
+pub(super) fn post_notice(
+    batch: &mut EventBatch<'_>,
+    notice: &PostNotice,
+) -> Result<CommandResult, Refusal> {
+    let conversation = find(batch.state, notice.conversation)?;
+    // Notices use the idempotency quota of bots, so that they cannot use up the customer's.
+    let by = Actor::Bot {
+        owner_epoch: conversation.owner_epoch,
+    };
+    let hash = Fingerprint::new("notice").text(&notice.text).hash();
+    if let Some(done) = cached_result(conversation, &by, &notice.request_id, hash)? {
+        return Ok(done);
+    }
+    check_open(conversation)?;
+    if notice.text.is_empty() {
+        return Err(Refusal::MessageEmpty);
+    }
+    check_length("text", notice.text.len(), PostNotice::TEXT_BYTES_MAX)?;
+    conversation.check_room(STAFF_LIMIT, notice.text.len())?;
+    let item = ItemKind::Notice {
+        kind: NoticeKind::Posted,
+        text: notice.text.as_str().into(),
+    };
+    let done = CommandResult::Sent(Sent {
+        conversation: conversation.id,
+        sequence: batch.push_item(conversation, item),
+        at: batch.now(),
+        wall_ms: batch.state.meta.wall_ms,
+    });
+    batch.record_reply(request(conversation, &by, &notice.request_id, hash), &done)?;
+    Ok(done)
+}
+
+fn check_open(conversation: &Conversation) -> Result<(), Refusal> {
+    check_not_quarantined(conversation)?;
+    match conversation.phase.is_over() {
+        true => Err(wrong_state(conversation)),
+        false => Ok(()),
+    }
+}
+
+/// Acknowledges a conversation that was opened outside its queue's opening hours. Returns the text.
+pub(super) fn add_closed_notice(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    rules: &QueueConfig,
+    closed: &OutOfHours,
+) -> Arc<str> {
+    let text: Arc<str> = match &*rules.texts.closed {
+        "" => DEFAULT_CLOSED_TEXT.into(),
+        text => OutOfHours::insert_opening_time(text, closed.opens_local.as_deref()).into(),
+    };
+    let item = ItemKind::Notice {
+        kind: NoticeKind::Closed,
+        text: text.clone(),
+    };
+    batch.push_item(conversation, item);
+    text
+}
