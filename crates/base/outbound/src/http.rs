@@ -24,6 +24,22 @@ const ERROR_CHARS_MAX: usize = 160;
 /// # Errors
 /// Fails if `ca_file` is set and cannot be read.
 pub async fn client(env: &Env, (key, ca_file): (&str, &str)) -> io::Result<reqwest::ClientBuilder> {
+    Ok(reqwest::Client::builder()
+        .tls_backend_preconfigured(tls_config(env, (key, ca_file)).await?)
+        .redirect(reqwest::redirect::Policy::none())
+        .no_proxy()
+        .connect_timeout(CONNECT_TIMEOUT)
+        .user_agent(concat!("antiphon/", env!("CARGO_PKG_VERSION"))))
+}
+
+/// Returns the TLS configuration that [`client`] uses, for protocols other than HTTP.
+///
+/// # Errors
+/// Fails if `ca_file` is set and cannot be read.
+pub async fn tls_config(
+    env: &Env,
+    (key, ca_file): (&str, &str),
+) -> io::Result<rustls::ClientConfig> {
     let pem = match crate::ca_roots::read(env, (key, ca_file)).await {
         Err(_) if ca_file.is_empty() => bytes::Bytes::new(),
         read => read?,
@@ -31,17 +47,11 @@ pub async fn client(env: &Env, (key, ca_file): (&str, &str)) -> io::Result<reqwe
     let mut roots = rustls::RootCertStore::empty();
     roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&pem).flatten());
     let provider = rustls::crypto::ring::default_provider();
-    let tls = rustls::ClientConfig::builder_with_provider(provider.into())
+    Ok(rustls::ClientConfig::builder_with_provider(provider.into())
         .with_safe_default_protocol_versions()
         .map_err(io::Error::other)?
         .with_root_certificates(roots)
-        .with_no_client_auth();
-    Ok(reqwest::Client::builder()
-        .tls_backend_preconfigured(tls)
-        .redirect(reqwest::redirect::Policy::none())
-        .no_proxy()
-        .connect_timeout(CONNECT_TIMEOUT)
-        .user_agent(concat!("antiphon/", env!("CARGO_PKG_VERSION"))))
+        .with_no_client_auth())
 }
 
 /// Reads a response body of at most `bytes_max` bytes.
