@@ -149,6 +149,14 @@ async fn oversized_mail_is_rejected_without_fetching_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn mail_cannot_disturb_the_protocol() {
+    let (servers, adapter) = start(&[]).await;
+    servers.deliver("a\0b {9}\r\nA1 NO\r\n* BYE", false);
+    let events = poll(&adapter, &mut String::new()).await;
+    assert_eq!(events, ["a b {9}\nA1 NO\n* BYE"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn failed_commands_skip_no_mail_until_one_mail_stays_unreadable() {
     let (servers, adapter) = start(&[]).await;
     servers.deliver("broken", false);

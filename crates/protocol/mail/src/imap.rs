@@ -233,6 +233,7 @@ impl Session {
         {
             let response = self.read().await?;
             if self.outcome(&response).is_some() {
+                self.supports_idle = false;
                 return Ok(());
             }
         }
@@ -299,6 +300,10 @@ impl Session {
             self.wire.read_exact(&mut response, length).await?;
         }
         self.bytes_left -= response.len();
+        // IMAP forbids NUL, but some servers pass it on from a mail, which would not parse.
+        for byte in response.iter_mut().filter(|byte| **byte == 0) {
+            *byte = b' ';
+        }
         let last_word = response
             .trim_ascii_end()
             .rsplit(|byte| *byte == b' ')
