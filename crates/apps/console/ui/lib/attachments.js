@@ -1,0 +1,142 @@
+// Uploads and downloads the files of a conversation, for the desk and the widget.
+//
+// Every attempt asks for a new signed path, which moves the page to another site if its node has failed.
+
+import { ApiError, toApiError } from "./connect.js";
+import { connection, sleep } from "./connection.js";
+import { number } from "./format.js";
+
+/** How many files one message can have. */
+export const FILES_MAX = 10;
+/** The types that browsers display. The cluster detects a file's type from its content. */
+const IMAGE_TYPES = new Set(["image/png", "image/jpeg", "image/gif", "image/webp"]);
+/** The reasons for which another attempt may succeed. */
+const TEMPORARY_REASONS = new Set([
+  "NETWORK", "NODE_DRAINING", "NODE_UNREACHABLE", "NOT_LEADER", "OUTCOME_UNKNOWN", "QUORUM_LOST", "REQUEST_TIMEOUT", "TOKEN_EXPIRED",
+]);
+const ATTEMPTS_MAX = 6;
+/** How long an upload may make no progress. A dead network does not end a request. */
+const STALL_MS = 20_000;
+const DOWNLOAD_MS = 130_000;
+const NAME_BYTES_MAX = 255;
+
+/** Returns true if a file can be shown as a preview. @param {{contentType: string}} attachment */
+export function isImage({ contentType }) {
+  return IMAGE_TYPES.has(contentType);
+}
+
+/** Formats a file's size, such as `1.4 MB`. @param {import("./format.js").Numeric} sizeBytes */
+export function fileSize(sizeBytes) {
+  const kibibytes = Number(sizeBytes) / 1024;
+  const [unit, value] = kibibytes < 1000 ? ["kilobyte", Math.ceil(kibibytes)] : ["megabyte", kibibytes / 1024];
+  return number(value, { style: "unit", unit, maximumFractionDigits: 1 });
+}
+
+/**
+ * Says why an upload failed. For `size`, `error.metadata.limitBytes` is the limit. `quota` is the customer's limit for
+ * stored files.
+ * @param {ApiError} error @returns {"size" | "type" | "empty" | "disabled" | "quota" | "other"}
+ */
+export function uploadProblem({ reason, message }) {
+  if (reason === "MESSAGE_TOO_LARGE") return "size";
+  if (reason !== "NOT_ALLOWED") return "other";
+  return /** @type {const} */ (["type", "empty", "disabled"]).find((word) => message.includes(word)) ?? "quota";
+}
+
+/** Shortens a name that is too long from its start, which keeps the extension. @param {string} name */
+function fittingName(name) {
+  const characters = [...name].slice(-NAME_BYTES_MAX);
+  while (new TextEncoder().encode(characters.join("")).length > NAME_BYTES_MAX) characters.shift();
+  return characters.join("");
+}
+
+/** Treats anything but the node's own refusal as a network failure. @param {{code?: string, reason?: string} | null} body */
+function refusal(body) {
+  return new ApiError(body?.code ? body : { reason: "NETWORK" });
+}
+
+/**
+ * Transfers a file to or from a signed path, and tries again after temporary failures.
+ * @template T @param {() => Promise<{path: string}>} sign @param {(url: string) => Promise<T>} transfer @param {AbortSignal} [signal]
+ */
+async function atSignedPath(sign, transfer, signal) {
+  for (let attempt = 1; ; attempt++) {
+    const { path } = await sign();
+    try {
+      return await transfer(connection.url.peek() + path);
+    } catch (thrown) {
+      const error = toApiError(thrown);
+      const isTemporary = TEMPORARY_REASONS.has(error.reason) || error.retryAfterMs > 0;
+      if (signal?.aborted || !isTemporary || attempt === ATTEMPTS_MAX) throw error;
+      await sleep(Math.max(error.retryAfterMs, 250 * 2 ** attempt), signal);
+    }
+  }
+}
+
+/** @typedef {{signal?: AbortSignal, onProgress?: (fraction: number) => void}} UploadOptions */
+
+/**
+ * Sends the bytes. Unlike `fetch`, `XMLHttpRequest` reports an upload's progress.
+ * @param {string} url @param {File} file @param {UploadOptions} options @returns {Promise<api.Attachment>}
+ */
+function put(url, file, { signal, onProgress }) {
+  signal?.throwIfAborted();
+  return new Promise((resolve, reject) => {
+    const request = new XMLHttpRequest();
+    const abort = () => request.abort();
+    let stall = setTimeout(abort, STALL_MS);
+    signal?.addEventListener("abort", abort);
+    request.upload.onprogress = ({ loaded }) => {
+      clearTimeout(stall);
+      stall = setTimeout(abort, STALL_MS);
+      onProgress?.(loaded / file.size);
+    };
+    request.onloadend = () => {
+      clearTimeout(stall);
+      signal?.removeEventListener("abort", abort);
+      if (request.status === 200 && request.response?.id) resolve(request.response);
+      else reject(refusal(request.response));
+    };
+    request.open("PUT", url);
+    request.responseType = "json";
+    request.send(file);
+  });
+}
+
+/**
+ * Stores a file, and returns it for the `attachments` of a message.
+ * @param {string} conversationId Empty for a customer who has no conversation yet.
+ * @param {File} file @param {UploadOptions} [options]
+ * @throws {ApiError} Also after `signal` has fired.
+ */
+export function uploadAttachment(conversationId, file, options = {}) {
+  const request = { conversationId, name: fittingName(file.name), sizeBytes: file.size };
+  const sign = () => connection.call("AttachmentService/CreateUpload", request, { signal: options.signal });
+  return atSignedPath(sign, (url) => put(url, file, options), options.signal);
+}
+
+/**
+ * Returns a file's content. For a preview, pass it to `URL.createObjectURL`.
+ * @param {string} conversationId @param {string} attachmentId @param {AbortSignal} [signal]
+ * @throws {ApiError} With the reason `NOT_FOUND` if the file has expired or was erased.
+ */
+export function fetchAttachment(conversationId, attachmentId, signal) {
+  const sign = () => connection.call("AttachmentService/GetDownload", { conversationId, attachmentId }, { signal });
+  return atSignedPath(sign, async (url) => {
+    const response = await fetch(url, { signal: AbortSignal.any([AbortSignal.timeout(DOWNLOAD_MS), ...(signal ? [signal] : [])]) });
+    if (!response.ok) throw refusal(await response.json());
+    return response.blob();
+  }, signal);
+}
+
+/**
+ * Saves a file in the browser's downloads.
+ * @param {string} conversationId @param {api.Attachment} attachment @throws {ApiError} Like `fetchAttachment`.
+ */
+export async function saveAttachment(conversationId, { id, name }) {
+  // This type keeps the browser from displaying the content with the page's origin.
+  const content = new Blob([await fetchAttachment(conversationId, id)], { type: "application/octet-stream" });
+  const href = URL.createObjectURL(content);
+  Object.assign(document.createElement("a"), { href, download: name }).click();
+  setTimeout(() => URL.revokeObjectURL(href), 60_000);
+}
