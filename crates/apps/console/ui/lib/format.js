@@ -9,9 +9,9 @@ export const UNKNOWN = "–";
 const formatters = new Map();
 
 /** @template Options, Formatter @param {new (locale: string, options: Options) => Formatter} Kind @param {Options} options @returns {Formatter} */
-function formatter(Kind, options) {
+function formatter(Kind, options, lang = language.value) {
   // The browser's regional variant, such as en-GB, decides between 12 and 24 hours.
-  const locale = navigator.languages.find((tag) => tag.startsWith(`${language.value}-`)) ?? language.value;
+  const locale = navigator.languages.find((tag) => tag.startsWith(`${lang}-`)) ?? lang;
   const key = Kind.name + locale + JSON.stringify(options);
   if (!formatters.has(key)) formatters.set(key, new Kind(locale, options));
   return formatters.get(key);
@@ -45,11 +45,11 @@ export function duration(ms, unitDisplay = "short") {
 }
 
 /** Formats a time of day. @param {Numeric} wallMs @param {Intl.DateTimeFormatOptions} [options] */
-export function time(wallMs, options = {}) {
-  return formatter(Intl.DateTimeFormat, { hour: "numeric", minute: "2-digit", ...options }).format(Number(wallMs));
+export function time(wallMs, options = {}, lang = language.value) {
+  return formatter(Intl.DateTimeFormat, { hour: "numeric", minute: "2-digit", ...options }, lang).format(Number(wallMs));
 }
 
 /** Formats a date and time. @param {Numeric} wallMs @param {Intl.DateTimeFormatOptions} [options] */
-export function dateTime(wallMs, options = {}) {
-  return Number(wallMs) > 0 ? time(wallMs, { month: "short", day: "numeric", ...options }) : UNKNOWN;
+export function dateTime(wallMs, options = {}, lang = language.value) {
+  return Number(wallMs) > 0 ? time(wallMs, { month: "short", day: "numeric", ...options }, lang) : UNKNOWN;
 }

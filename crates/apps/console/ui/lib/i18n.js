@@ -27,13 +27,13 @@ export const language = signal(matchLanguage(navigator.languages));
  * @param {Record<Key, Record<Language, Text>>} messages
  */
 export function translator(messages) {
-  /** @param {Key} key @param {Record<string, string | number>} [values] */
-  return (key, values = {}) => {
-    const text = messages[key][language.value];
+  /** @param {Key} key @param {Record<string, string | number>} [values] @param {Language} [lang] */
+  return (key, values = {}, lang = language.value) => {
+    const text = messages[key][lang];
     const form = typeof text === "string" ? text : values.count === 1 ? text.one : text.other;
     return form.replace(/\{(\w+)\}/g, (_, name) => {
       const value = values[name] ?? "";
-      return typeof value === "number" ? value.toLocaleString(language.value) : isolate(value);
+      return typeof value === "number" ? value.toLocaleString(lang) : isolate(value);
     });
   };
 }
