@@ -9,6 +9,7 @@ mod attachment;
 mod callback;
 mod cluster;
 mod credentials;
+mod customer;
 mod desk;
 mod hotline;
 mod keys;
@@ -40,6 +41,7 @@ pub use credentials::{
     AdminTokenArgs, ApiKeyArgs, ApiKeyCommand, NameArgs, PasswordArgs, RightsArgs, RoleArg,
     SecretArgs, SecretCommand, TotpCommand, UserAddArgs, UserArgs, UserCommand,
 };
+pub use customer::{CrmArgs, CustomerArgs, CustomerCommand, DetailsArgs, IdentityArg};
 pub use desk::{CannedReplyArgs, CannedReplyCommand, TagArgs, TeamChatArgs, TeamChatCommand};
 pub use keys::{JoinTokenArgs, KeyArgs, KeyCommand, TokenArgs, TokenCommand};
 pub use login::{ContextArgs, ContextCommand, LoginArgs, LogoutArgs, WhoamiArgs};
@@ -144,6 +146,8 @@ pub enum Command {
     Shift(ShiftArgs),
     /// Inspect, search, transfer and close conversations.
     Conversation(ConversationArgs),
+    /// Manage customer profiles, and export or erase a customer's data.
+    Customer(CustomerArgs),
     /// Manage the prepared texts that agents insert into replies.
     CannedReply(CannedReplyArgs),
     /// Upload and download the files of conversations, and set their limits.
@@ -631,7 +635,7 @@ mod tests {
             .collect();
         let expected = "dev init serve join token key recover login logout whoami context user \
          api-key secret status verify preflight routing intents wallboard queue agent shift \
-         conversation canned-reply attachment team-chat site node spool layout drill cell replay widget hotline callback webhook event config \
+         conversation customer canned-reply attachment team-chat site node spool layout drill cell replay widget hotline callback webhook event config \
          log whatif report audit support-bundle completion man version";
         assert_eq!(names.join(" "), expected);
     }

@@ -89,7 +89,7 @@ async fn download(
 }
 
 /// Sends a request for a signed path to the first node that responds, and returns the body.
-async fn transfer(
+pub async fn transfer(
     target: &Target,
     method: Method,
     path: &str,

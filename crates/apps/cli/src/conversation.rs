@@ -50,6 +50,7 @@ pub async fn run(args: ConversationArgs, terminal: Terminal) -> Result<Exit, Cli
                 page_size: limit,
                 page_token,
                 include_synthetic,
+                ..Default::default()
             };
             list(&conn, request).await
         }

@@ -21,6 +21,7 @@ const SCHEMAS: &[&Schema] = &[
     &team_chat::v1::SCHEMA,
     &desk::v1::SCHEMA,
     &attachments::v1::SCHEMA,
+    &customers::v1::SCHEMA,
     &widget::v1::SCHEMA,
     &hotline::v1::SCHEMA,
     &callbacks::v1::SCHEMA,

@@ -19,6 +19,7 @@ mod cell;
 mod connection;
 mod contexts;
 mod conversation;
+mod customer;
 mod date;
 mod drain;
 mod drill;
@@ -191,6 +192,7 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
         Command::Cell(args) => cell::run(args, terminal).await,
         Command::Replay(args) => replay::run(args, terminal).await,
         Command::Attachment(args) => attachment::run(args).await,
+        Command::Customer(args) => customer::run(args, terminal).await,
         Command::CannedReply(args) => canned_reply::run(args).await,
         Command::TeamChat(args) => team_chat::run(args).await,
         Command::Wallboard(args) => wallboard::run(args).await,

@@ -17,6 +17,7 @@ static SCHEMAS: &[&Schema] = &[
     &team_chat::v1::SCHEMA,
     &desk::v1::SCHEMA,
     &attachments::v1::SCHEMA,
+    &customers::v1::SCHEMA,
     &widget::v1::SCHEMA,
     &hotline::v1::SCHEMA,
     &callbacks::v1::SCHEMA,

@@ -598,6 +598,9 @@ pub struct Open {
     pub topics: Vec<String>,
     /// Customer attributes supplied by the client, at most 16.
     pub attributes: Vec<CustomerAttribute>,
+    /// How many of the last `attributes` the leader added from the customer's profile. They can
+    /// differ between attempts, so they are not part of the request's fingerprint.
+    pub profile_attributes: u32,
     /// A head start in the queue, in milliseconds of waiting time, added to any from the routing
     /// configuration. The queue's `boost_max_ms` caps the total.
     pub boost_ms: u64,
@@ -653,6 +656,7 @@ impl Open {
             language: None,
             topics: Vec::new(),
             attributes: Vec::new(),
+            profile_attributes: 0,
             boost_ms: 0,
             bot_first: false,
             synthetic: false,

@@ -88,7 +88,8 @@ pub(crate) fn hash_open(open: &Open) -> u64 {
     }
     // No length prefix, so that a command without attributes keeps its hash. The state machine's
     // hash chain depends on it.
-    for attribute in &open.attributes {
+    let given = (open.attributes.len()).saturating_sub(open.profile_attributes as usize);
+    for attribute in open.attributes.iter().take(given) {
         fingerprint = fingerprint
             .text(attribute.name.as_str())
             .text(&attribute.value);

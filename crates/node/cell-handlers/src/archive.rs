@@ -57,6 +57,7 @@ impl LeaderHandler {
         query: ArchiveQuery,
         wanted: impl Fn(&Conversation) -> bool + Send + Sync,
     ) -> Result<SearchArchiveResponse, Refusal> {
+        let wanted = |found: &Conversation| wanted(found) && !self.is_erased(found);
         let found = self.handle.list_ended(query, wanted).await;
         let found = found.map_err(|error| archive_unreachable(&error))?;
         let rows = found.conversations.iter().map(|found| ConversationSummary {

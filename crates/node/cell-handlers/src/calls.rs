@@ -215,6 +215,7 @@ impl LeaderHandler {
         if let Some(to) = &mut open.agent {
             to.cell = Some(self.home_cell(&to.agent)).filter(|home| *home != self.cell);
         }
+        self.add_profile_attributes(&mut open, call.principal.as_deref());
         let is_admitted = self.handle.allows_open(&open) && self.serves_customer(&open);
         if is_admitted {
             open.intake_matches = self.classify(&open).await;

@@ -56,6 +56,7 @@ pub async fn open(
         .attach(id, Sequence(begin.cursor), begin.observe, edge)
         .await;
     let mut attachment = attached.map_err(|error| action_error(&error))?;
+    leader.check_not_erased(id, attachment.archived.as_deref())?;
     // Until the client is connected to the stream, a disconnect counts as a server fault.
     attachment.set_our_fault(true);
     let here = leader.handle.view().with(|cell, _| {

@@ -22,6 +22,8 @@ impl LeaderHandler {
         })?;
         let from_ms = self.handle.env().clock.now_ms().saturating_sub(within_ms);
         let customer = (&open.account, &open.customer);
+        let erased_ms = self.erased_wall_ms(customer);
+        let from_ms = erased_ms.map_or(from_ms, |erased_ms| from_ms.max(erased_ms));
         let agent = self.handle.last_agent(customer, from_ms).await?;
         let is_logged_in = self.handle.view().with(|cell, _| {
             let found = cell.state().agent(&agent);
@@ -46,7 +48,7 @@ impl LeaderHandler {
             .await
             .into_iter();
         // Exclude the customer's current conversation.
-        let found = found.filter(|past| past.phase.is_over());
+        let found = found.filter(|past| past.phase.is_over() && !self.is_erased(past));
         found
             .map(|past| EarlierConversation {
                 topics: past.topics.iter().map(ToString::to_string).collect(),

@@ -15,6 +15,7 @@ pub mod convert;
 mod cross_cell;
 mod customer;
 mod customer_access;
+mod customer_records;
 mod direct_transfer;
 mod interventions;
 mod last_agent;

@@ -9,20 +9,21 @@ use std::sync::Arc;
 use acd::State;
 use acd::conversation::{Conversation, Phase};
 use acd::refusal::Refusal as Domain;
+use actors::archive_key;
 use mutants::mutant;
 use ports::{ArchiveCursor, ArchiveFilter, ArchiveQuery};
 use proto_api::v1::*;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{acd_refusal as refused_by_domain, action_error, field_invalid};
 use requests::methods::{Handlers, Target};
-use requests::{limits, validate};
-use types::ids::{AgentId, ConversationId, LogIndex, QueueId};
+use requests::{limits, normalize, validate};
+use types::ids::{AccountId, AgentId, ConversationId, CustomerKey, LogIndex, QueueId};
 use types::routing_config::RoutingConfig;
 
 use super::LeaderHandler;
 use super::page_token::{PageCursor, limit_page_bytes};
 use crate::convert::{self, StateAt};
-use crate::staff_access::handles;
+use crate::staff_access::{handles, missing};
 use crate::staff_scope::StaffScope;
 
 /// Declares the reads. The edge sends those without a route to several cells and merges the results.
@@ -237,7 +238,13 @@ impl LeaderHandler {
             tokio::task::yield_now().await;
             view.with(|cell, _| criteria.scan(cell.state(), &mut scan));
         }
-        Ok(self.read_local(|state| criteria.list(scan, state)))
+        let mut page = self.read_local(|state| criteria.list(scan, state));
+        page.conversations.retain(|row| {
+            row.state() != ConversationState::WrapUp
+                || validate::conversation(&row.conversation_id)
+                    .is_ok_and(|id| self.check_not_erased(id, None).is_ok())
+        });
+        Ok(page)
     }
 
     /// Lists ended conversations from the state and the archive, so that one that is archived
@@ -253,9 +260,10 @@ impl LeaderHandler {
         };
         let applied_index = self.read_linearizable(check).await??;
         let query = ArchiveQuery {
-            by: match &criteria.agent {
-                Some(agent) => ArchiveFilter::Agent(agent.to_string()),
-                None => ArchiveFilter::Time,
+            by: match (&criteria.customer, &criteria.agent) {
+                (Some((account, key)), _) => ArchiveFilter::Customer(archive_key(account, key)),
+                (None, Some(agent)) => ArchiveFilter::Agent(agent.to_string()),
+                (None, None) => ArchiveFilter::Time,
             },
             from_ms: 0,
             to_ms: u64::MAX,
@@ -292,12 +300,15 @@ impl LeaderHandler {
         })
     }
 
-    /// Looks up a conversation with a linearizable read, falling back to the archive.
+    /// Looks up a conversation with a linearizable read, falling back to the archive. An erased
+    /// conversation is not found.
     pub(super) async fn find(&self, id: ConversationId) -> Result<Arc<Conversation>, Refusal> {
-        self.handle
-            .conversation(id)
-            .await
-            .map_err(|error| action_error(&error))
+        let found = self.handle.conversation(id).await;
+        let found = found.map_err(|error| action_error(&error))?;
+        match self.is_erased(&found) {
+            true => Err(missing(id)),
+            false => Ok(found),
+        }
     }
 
     /// Returns a conversation's summary with its current queue position and wait estimate.
@@ -360,10 +371,10 @@ impl LeaderHandler {
         let size = limits::EARLIER_PAGE.size(request.page_size);
         let found = self.find(id).await?;
         self.authorize_staff_read(call, &found).await?;
-        let earlier = self
-            .handle
-            .predecessors(id, size, |found| self.summary(found));
-        let mut conversations = earlier.await.map_err(|error| action_error(&error))?;
+        let summarize = |past: &Conversation| (!self.is_erased(past)).then(|| self.summary(past));
+        let earlier = self.handle.predecessors(id, size, summarize).await;
+        let earlier = earlier.map_err(|error| action_error(&error))?;
+        let mut conversations: Vec<_> = earlier.into_iter().flatten().collect();
         let caller = call.principal.as_deref();
         if !caller.is_some_and(|caller| handles(caller, &found)) {
             self.retain_covered(&scope_of(call), &mut conversations);
@@ -378,6 +389,7 @@ struct ConversationFilter {
     config: Option<Arc<RoutingConfig>>,
     queue: Option<QueueId>,
     agent: Option<AgentId>,
+    customer: Option<(AccountId, CustomerKey)>,
     state: ConversationState,
     /// Whether synthetic conversations are listed after they have ended.
     include_synthetic: bool,
@@ -401,7 +413,18 @@ impl ConversationFilter {
         } else {
             Some(convert::agent_name(&request.agent)?)
         };
+        let customer = if request.customer.is_empty() && request.account.is_empty() {
+            None
+        } else {
+            let account = AccountId::new(&request.account);
+            let key = CustomerKey::new(&normalize::customer(&request.customer));
+            Some((
+                account.map_err(|error| field_invalid("account", error))?,
+                key.map_err(|error| field_invalid("customer", error))?,
+            ))
+        };
         Ok(Self {
+            customer,
             scope,
             config,
             queue,
@@ -440,7 +463,9 @@ impl ConversationFilter {
             ConversationState::Unspecified => !matches!(found.phase, Phase::Closed(_)),
             criteria => state == criteria,
         };
+        let customer = self.customer.as_ref();
         state_fits
+            && customer.is_none_or(|it| found.account == it.0 && found.customer == it.1)
             && self.scope.covers(self.config.as_deref(), found)
             && self
                 .queue
@@ -455,6 +480,18 @@ impl ConversationFilter {
     /// Scans the next few shards of the cell's conversation table. Each shard is scanned whole, so
     /// that changes between calls cannot cause a conversation to be skipped.
     fn scan(&self, state: &State, scan: &mut ListingScan) {
+        if let Some((account, key)) = &self.customer {
+            // Besides the last conversation, earlier ones can still be in wrap-up.
+            let mut next = state.customer(account, key).and_then(|record| record.last);
+            while let Some(found) = next.and_then(|id| state.conversation(id)) {
+                if self.is_match(found) {
+                    self.keep(sort_key(found), &mut scan.keys);
+                }
+                next = found.previous;
+            }
+            scan.finished = true;
+            return;
+        }
         let mut looked = 0;
         while looked < limits::LISTING_SCAN_MAX
             && scan.next_shard < state.conversation_shard_count()

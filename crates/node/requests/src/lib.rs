@@ -10,6 +10,7 @@
 
 pub mod config_diff;
 pub mod customer_access;
+pub mod customer_records;
 #[cfg(test)]
 mod enum_values_test;
 pub mod errors;

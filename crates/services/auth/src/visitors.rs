@@ -1,10 +1,11 @@
 //! Visitor tokens, which identify one customer on one channel account.
 //!
 //! Invariant: anonymous customers have random IDs that start with [`ANONYMOUS_PREFIX`], and no
-//! verified customer does. Issuing a token writes nothing.
+//! verified customer does. Issuing a token writes nothing, unless its JWT links new identities.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use proto_api::v1::{CustomerAttribute, ErrorReason, OpenRequest, Principal, Refusal, Role};
 use requests::errors::{field_invalid, refusal, unauthenticated};
@@ -12,6 +13,7 @@ use requests::methods::Handlers;
 use requests::{normalize, validate};
 use serde::Deserialize;
 use serde_json::Value;
+use service_kit::Address;
 
 use crate::jwt::{self, Unverified};
 use crate::tokens::{Claims, Subject, Visitor};
@@ -20,6 +22,8 @@ use crate::{Auth, secrets, v1};
 const ANONYMOUS_PREFIX: &str = "anonymous:";
 /// Maximum length of a token, which must fit into the 8 KiB of a request's headers.
 const TOKEN_BYTES_MAX: usize = 4 * 1024;
+/// How long a sign-in waits for the identities in its JWT to be linked.
+const LINK_TIMEOUT: Duration = Duration::from_secs(2);
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// The claims of the JWT with which a company's backend identifies a customer.
@@ -30,6 +34,8 @@ struct Identity {
     nbf: Option<f64>,
     name: Option<String>,
     attributes: Option<BTreeMap<String, Value>>,
+    /// The customer's IDs on other channel accounts, by account.
+    identities: Option<BTreeMap<String, String>>,
 }
 
 impl Visitor {
@@ -73,9 +79,12 @@ async fn create(
         },
         (true, false) => renew(auth, request)?,
         (false, true) => {
-            let identity = verify_identity(auth, request).await?;
+            let mut identity = verify_identity(auth, request).await?;
             expires_wall_ms = expires_wall_ms.min(jwt::wall_ms(identity.exp));
-            verified_visitor(&request.account, identity)?
+            let others = identity.identities.take().unwrap_or_default();
+            let visitor = verified_visitor(&request.account, identity)?;
+            link_identities(auth, &visitor, others).await?;
+            visitor
         }
         (false, false) => {
             return Err(field_invalid(
@@ -97,6 +106,31 @@ async fn create(
     }
     let principal = Some(visitor.into_principal(expires_wall_ms));
     Ok(v1::CreateVisitorTokenResponse { token, principal })
+}
+
+/// Links the identities that a JWT names to its customer. Only a malformed claim is an error: a
+/// customer can sign in while their profile is unavailable, and the next sign-in tries again.
+async fn link_identities(
+    auth: &Auth,
+    visitor: &Visitor,
+    others: BTreeMap<String, String>,
+) -> Result<(), Refusal> {
+    if others.is_empty() {
+        return Ok(());
+    }
+    let own = (visitor.account.clone(), visitor.customer.clone());
+    let identities: Vec<Address> = std::iter::once(own)
+        .chain(others)
+        .map(|(account, customer)| Address { account, customer })
+        .collect();
+    let link = async { auth.context.links.customers.get()?.link(&identities).await };
+    match tokio::time::timeout(LINK_TIMEOUT, link).await {
+        Ok(Ok(())) => {}
+        Ok(Err(refused)) if refused.reason() == ErrorReason::FieldInvalid => return Err(refused),
+        Ok(Err(refused)) => tracing::warn!(refused.message, "cannot link a JWT's identities"),
+        Err(_) => tracing::warn!("linking a JWT's identities timed out"),
+    }
+    Ok(())
 }
 
 /// Returns the anonymous customer of the previous token. A verified customer needs a new JWT, so

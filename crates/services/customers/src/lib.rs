@@ -1,6 +1,43 @@
-//! Replace this with the crate's overview.
+//! Customer profiles: one person's identities on all channels, with their details and history.
+//!
+//! A profile is a record in the cell that its ID names. Each identity has a pointer to it in the
+//! identity's own cell, which also carries the level and tags for routing.
+//!
+//! | Module | Contents |
+//! | --- | --- |
+//! | `model` | The records, validation and verification groups. |
+//! | `directory` | Lookups, and the order of writes across cells. |
+//! | `profiles`, `merge`, `search` | Reading and editing profiles. |
+//! | `contacts` | Profiles that are created on first contact. |
+//! | `proof`, `codes`, `import` | The ways in which identities become verified. |
+//! | `history`, `privacy` | Conversations, export and erasure. |
+//! | `crm` | The call to the company's CRM. |
+//!
+//! Invariant: sharing a profile proves nothing. Only identities in one verification group may
+//! receive each other's conversations.
 
-use service_kit::{Registry, ServiceContext};
+mod access;
+mod codes;
+mod contacts;
+mod crm;
+mod directory;
+mod history;
+mod import;
+mod merge;
+mod model;
+mod privacy;
+mod profiles;
+mod proof;
+mod search;
+#[cfg(test)]
+mod service_test;
+
+use std::sync::Arc;
+
+use requests::methods::Handlers;
+use service_kit::{Customers, Registry, ServiceContext};
+
+pub use import::{ImportBatch, split_import};
 
 /// The service's public API.
 #[allow(missing_docs, clippy::all, reason = "generated code")]
@@ -13,7 +50,42 @@ mod stored {
     include!(concat!(env!("OUT_DIR"), "/antiphon.customers.store.v1.rs"));
 }
 
+const DAY_MS: u64 = 86_400_000;
+
+/// The service's state on one node.
+struct Service {
+    context: ServiceContext,
+    crm: crm::Caller,
+}
+
+impl Service {
+    fn now_ms(&self) -> u64 {
+        self.context.env.clock.now_ms()
+    }
+}
+
 /// Adds the service to a node.
-pub fn register(_context: &ServiceContext, registry: &mut Registry) {
+pub fn register(context: &ServiceContext, registry: &mut Registry) {
+    let service = Arc::new(Service {
+        context: context.clone(),
+        crm: crm::Caller::default(),
+    });
+    let link: Arc<dyn Customers> = service.clone();
+    context.links.customers.set(&link);
+    let handlers = Handlers::new(&[
+        codes::declare,
+        crm::declare,
+        history::declare,
+        import::declare,
+        merge::declare,
+        privacy::declare,
+        profiles::declare,
+        search::declare,
+    ]);
+    registry.workers.push(Arc::new(contacts::ContactWorker));
+    let timers = &mut registry.timers;
+    timers.push(Arc::new(contacts::ContactTimer(service.clone())));
+    timers.push(Arc::new(directory::PointerTimer(service.clone())));
     registry.methods.add_schema(&v1::SCHEMA);
+    registry.methods.add_local(handlers, service);
 }

@@ -14,6 +14,7 @@ mod access;
 mod annotations;
 mod directory;
 mod inbox;
+mod personal_data;
 mod replies;
 #[cfg(test)]
 mod service_test;
@@ -24,7 +25,7 @@ use std::time::Duration;
 
 use proto_api::v1::Refusal;
 use requests::methods::Handlers;
-use service_kit::{Registry, ServiceContext, Snapshot, StaffDirectory};
+use service_kit::{PersonalData, Registry, ServiceContext, Snapshot, StaffDirectory};
 
 /// The service's public API.
 #[allow(missing_docs, clippy::all, reason = "generated code")]
@@ -46,6 +47,8 @@ struct Desk {
     context: ServiceContext,
     staff: Arc<dyn StaffDirectory>,
     directory: directory::Cache,
+    /// Keeps the weak reference in `links.personal_data` alive.
+    _personal_data: Arc<dyn PersonalData>,
 }
 
 /// Adds the service to a node.
@@ -57,7 +60,12 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
         replies::declare,
         settings::declare,
     ]);
+    let personal_data: Arc<dyn PersonalData> =
+        Arc::new(personal_data::DeskData(context.store.clone()));
+    let link = Arc::downgrade(&personal_data);
+    context.links.personal_data.lock().push(link);
     let desk = Desk {
+        _personal_data: personal_data,
         context: context.clone(),
         staff,
         directory: directory::Cache::default(),

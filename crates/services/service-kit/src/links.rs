@@ -141,6 +141,15 @@ pub struct CustomerProfile {
 pub trait Customers: Send + Sync {
     /// Returns the profile that has this identity, if there is one.
     async fn find(&self, identity: &Address) -> Result<Option<CustomerProfile>, Refusal>;
+
+    /// Records that the company's backend has vouched for these identities being one person. This
+    /// is idempotent, and writes nothing if they are already linked.
+    ///
+    /// # Errors
+    /// Returns `NOT_ALLOWED` if their residency differs or staff have put them in different profiles.
+    async fn link(&self, _identities: &[Address]) -> Result<(), Refusal> {
+        Err(requests::errors::internal("identities cannot be linked"))
+    }
 }
 
 /// What the open incidents ask of other services. The answers come from the local replica.

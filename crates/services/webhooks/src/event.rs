@@ -26,6 +26,8 @@ const TYPES: &[&str] = &[
     "conversation.rated",
     "conversation.tagged",
     "conversation.transferred",
+    "customer.erased",
+    "customer.merged",
     MESSAGE_CREATED,
     MESSAGE_UNREAD,
     NOTICE_CREATED,

@@ -18,7 +18,7 @@ mod visitors;
 use std::sync::Arc;
 
 use requests::methods::Handlers;
-use service_kit::{Registry, ServiceContext};
+use service_kit::{PersonalData, Registry, ServiceContext};
 use tokio::sync::watch;
 use types::routing_config::VersionedRoutingConfig;
 
@@ -51,6 +51,9 @@ pub fn register(
         routing_config,
         queues: availability::QueueCache::default(),
     });
+    let personal_data: Arc<dyn PersonalData> = widgets.clone();
+    let personal_data = Arc::downgrade(&personal_data);
+    context.links.personal_data.lock().push(personal_data);
     registry.methods.add_schema(&v1::SCHEMA);
     let handlers = Handlers::new(&[declare]);
     registry.methods.add_local(handlers, widgets.clone());

@@ -3,14 +3,17 @@
 //! The engine decides who may see a conversation, so each handler first reads it as the caller. The
 //! details are kept for `storage.archive_retention_days`, like the conversation.
 
+use std::collections::BTreeMap;
+
 use proto_api::v1::{GetConversationRequest, GetTranscriptRequest, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::field_invalid;
 use requests::validate;
-use service_kit::{Entity, ServiceContext, Transaction};
+use serde_json::{Value, json};
+use service_kit::{DataSubject, Entity, PersonalData, ServiceContext, Transaction};
 
 use crate::stored::Visitor;
-use crate::v1;
+use crate::{Widgets, v1};
 
 const EMAIL_BYTES_MAX: usize = 254;
 const TIME_ZONE_BYTES_MAX: usize = 64;
@@ -26,6 +29,37 @@ impl Entity for Visitor {
 
     fn expires_at_ms(&self) -> u64 {
         self.expires_wall_ms
+    }
+}
+
+#[async_trait::async_trait]
+impl PersonalData for Widgets {
+    async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
+        let mut exported = Vec::new();
+        for id in &subject.conversation_ids {
+            let cell = validate::conversation(id)?.cell.0;
+            if let Some(found) = self.context.store.get::<Visitor>(cell, id).await? {
+                let it = found.value;
+                let value = json!({
+                    "conversationId": id, "email": it.email,
+                    "timeZone": it.time_zone, "pageUrl": it.page_url,
+                });
+                exported.push((Visitor::KIND, value));
+            }
+        }
+        Ok(exported)
+    }
+
+    async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
+        let mut by_cell: BTreeMap<u32, Transaction> = BTreeMap::new();
+        for id in &subject.conversation_ids {
+            let cell = validate::conversation(id)?.cell.0;
+            by_cell.entry(cell).or_default().delete::<Visitor>(id);
+        }
+        for (cell, writes) in by_cell {
+            self.context.store.commit(cell, writes).await?;
+        }
+        Ok(())
     }
 }
 

@@ -20,6 +20,7 @@ mod callback_requests;
 mod control_lost;
 mod conversations;
 mod credentials;
+mod customer_profiles;
 mod desk_tools;
 mod dev_cluster;
 mod divergence;

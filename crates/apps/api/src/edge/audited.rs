@@ -23,12 +23,16 @@ const RECORDED_READS: &[&str] = &[
     "/antiphon.api.v1.ConversationService/GetTranscript",
     "/antiphon.api.v1.SupervisorService/ListConversations",
     "/antiphon.api.v1.SupervisorService/SearchArchive",
+    "/antiphon.customers.v1.CustomerService/ExportCustomer",
+    "/antiphon.customers.v1.CustomerService/GetCustomerTranscript",
 ];
 /// The request fields that name who acts. The server sets them.
 const ACTOR_FIELDS: &[&str] = &["requested_by", "supervisor"];
 /// The fields that identify an object. The first one that is set is the entry's target.
 const TARGET_FIELDS: &[&str] = &[
     "conversation_id",
+    "customer_id",
+    "merged_customer_id",
     "name",
     "id",
     "webhook_id",
@@ -80,6 +84,7 @@ const NESTED_FIELDS: &[&str] = &["assign", "reply", "status", "target", "user"];
 const REASON_SERVICES: &[&str] = &[
     "/antiphon.api.v1.ClusterService/",
     "/antiphon.api.v1.SupervisorService/",
+    "/antiphon.customers.v1.CustomerService/",
 ];
 /// Maximum recorded length of a reason, in bytes.
 const REASON_BYTES_MAX: usize = 160;

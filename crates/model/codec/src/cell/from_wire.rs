@@ -234,6 +234,7 @@ fn open(stored: &pb::Open) -> DecodeResult<Open> {
         closed: stored.closed.as_ref().map(out_of_hours).transpose()?,
         last_agent: optional_name(stored.last_agent.as_ref(), "open.last_agent")?,
         staffed_elsewhere: stored.staffed_elsewhere,
+        profile_attributes: stored.profile_attributes,
         hook_result: stored
             .hook_decision
             .as_ref()

@@ -95,6 +95,7 @@ pub fn open(request: OpenRequest, site: &str) -> Result<Open, Refusal> {
         instance: instance(&request.device_id, request.device_counter)?,
         previous: None,
         last_agent: None,
+        profile_attributes: 0,
         staffed_elsewhere: false,
         cleared_by_cell: None,
         closed: None,

@@ -1,0 +1,154 @@
+//! One-time codes, which prove that a conversation's customer also owns another identity.
+
+use std::sync::Arc;
+
+use proto_api::v1::{GetConversationRequest, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::field_invalid;
+use requests::methods::Handlers;
+use requests::validate;
+use service_kit::{Address, Entity, Stored, Transaction};
+
+use crate::contacts::identity_of;
+use crate::model::{address_of, cell_of, hash_of, not_allowed};
+use crate::profiles::require_member;
+use crate::stored::{Code, Profile};
+use crate::{Service, v1};
+
+const LIFETIME_MS: u64 = 10 * 60 * 1_000;
+const ATTEMPTS_MAX: u32 = 5;
+/// How often one code is sent. There is no new code until it expires.
+const SENDS_MAX: usize = 3;
+
+impl Entity for Code {
+    const KIND: &'static str = "customer_code";
+
+    fn id(&self) -> String {
+        self.id.clone()
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        self.expires_wall_ms
+    }
+}
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
+    handlers.add::<v1::SendVerificationCodeRequest>(|it, request, call| {
+        Box::pin(send(it, request, call))
+    });
+    handlers.add::<v1::ConfirmVerificationCodeRequest>(|it, request, call| {
+        Box::pin(confirm(it, request, call))
+    });
+}
+
+fn code_id(profile: &Profile, identity: &Address) -> String {
+    format!("{}/{}", profile.id, hash_of(identity))
+}
+
+fn message(language: &str, digits: &str) -> String {
+    match language.split('-').next() {
+        Some("zh") => format!("您的验证码是 {digits}。请仅在您本人发起的客服对话中提供。"),
+        _ => format!(
+            "Your verification code is {digits}. Give it only in a support conversation that you started."
+        ),
+    }
+}
+
+async fn send(
+    service: &Service,
+    request: &v1::SendVerificationCodeRequest,
+    call: &ForwardCall,
+) -> Result<v1::SendVerificationCodeResponse, Refusal> {
+    validate::request_id(&request.request_id)?;
+    let identity = address_of(request.identity.as_ref())?;
+    let profile = service.visible(&request.customer_id, call).await?.value;
+    require_member(&profile, &identity)?;
+    let channels = service.context.links.channels.get()?;
+    if channels.info(&identity.account).is_none() {
+        return Err(not_allowed("the identity's account has no adapter"));
+    }
+    let (cell, id) = (cell_of(&profile.id)?, code_id(&profile, &identity));
+    let before = service.context.store.get::<Code>(cell, &id).await?;
+    let live = before.as_ref().map(|before| before.value.clone());
+    let live = live.filter(|code| service.now_ms() < code.expires_wall_ms);
+    let mut code = live.unwrap_or_else(|| Code {
+        id,
+        digits: format!("{:06}", service.context.env.random.below(1_000_000)),
+        expires_wall_ms: service.now_ms() + LIFETIME_MS,
+        ..Code::default()
+    });
+    if !code.request_ids.contains(&request.request_id) {
+        if code.request_ids.len() >= SENDS_MAX || code.attempts >= ATTEMPTS_MAX {
+            let message = "too many attempts to verify this identity; try again in ten minutes";
+            return Err(not_allowed(message));
+        }
+        code.request_ids.push(request.request_id.clone());
+        let mut writes = Transaction::default();
+        writes.create_or_update(before.as_ref(), &code);
+        service.commit(cell, writes).await?;
+    }
+    let text = message(&profile.details().language, &code.digits);
+    let key = format!("code-{}", request.request_id);
+    channels.send(&identity, &key, &text).await?;
+    Ok(v1::SendVerificationCodeResponse {})
+}
+
+/// Returns the identity of the open conversation in which the customer gave the code.
+async fn witness(service: &Service, id: &str, call: &ForwardCall) -> Result<Address, Refusal> {
+    let read = GetConversationRequest {
+        conversation_id: id.to_owned(),
+    };
+    let found = service.context.api.call_as_caller(&read, call).await?;
+    let conversation = found.conversation.unwrap_or_default();
+    if conversation.ended_wall_ms != 0 {
+        return Err(not_allowed("the conversation has ended"));
+    }
+    // With a forged sender, a stranger could link their own phone to the victim's address.
+    let channel = service.account(&conversation.account)?.channel;
+    if channel.as_str().contains("mail") {
+        return Err(not_allowed(
+            "an email does not prove its sender; send the code to the email address, and ask for it on another channel",
+        ));
+    }
+    Ok(identity_of(&conversation))
+}
+
+async fn confirm(
+    service: &Service,
+    request: &v1::ConfirmVerificationCodeRequest,
+    call: &ForwardCall,
+) -> Result<v1::ConfirmVerificationCodeResponse, Refusal> {
+    let identity = &address_of(request.identity.as_ref())?;
+    let rule = |found: Stored<Profile>| async move {
+        let mut profile = found.value.clone();
+        require_member(&profile, identity)?;
+        let witness = witness(service, &request.conversation_id, call).await?;
+        if profile.member(&witness).is_none() {
+            let problem = "is not a conversation of this customer";
+            return Err(field_invalid("conversation_id", problem));
+        }
+        let wrong = || field_invalid("code", "is wrong or has expired");
+        let (cell, id) = (cell_of(&profile.id)?, code_id(&profile, identity));
+        let before = service.context.store.get::<Code>(cell, &id).await?;
+        let before = before.ok_or_else(wrong)?;
+        let mut code = before.value.clone();
+        if code.attempts >= ATTEMPTS_MAX || code.expires_wall_ms <= service.now_ms() {
+            return Err(wrong());
+        }
+        // The attempt counts before the comparison, so that concurrent guesses are limited too.
+        code.attempts += 1;
+        let mut count = Transaction::default();
+        count.update(&before, &code);
+        service.commit(cell, count).await?;
+        if code.digits != request.code.trim() {
+            return Err(wrong());
+        }
+        let unused_group = service.context.env.random.uuid();
+        profile.prove(&[identity.clone(), witness], &unused_group);
+        let mut writes = service.save(Some(&found), profile)?;
+        writes.delete::<Code>(&id);
+        Ok((writes, v1::ConfirmVerificationCodeResponse {}))
+    };
+    let target = (request.customer_id.as_str(), request.request_id.as_str());
+    service.change(call, target, rule).await
+}

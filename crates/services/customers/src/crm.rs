@@ -1,0 +1,266 @@
+//! Asks the company's CRM for a customer's orders, warranties and returns.
+//!
+//! Nothing waits for this call except its own caller, and the answer is never stored.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use proto_api::v1::{ErrorReason, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{field_invalid, refusal};
+use requests::methods::Handlers;
+use requests::validate;
+use reqwest::Url;
+use ring::hmac;
+use serde_json::{Value, json};
+use service_kit::{CONTROL_GROUP, Entity, Transaction};
+use tokio::sync::{OnceCell, Semaphore};
+use tokio::time::timeout;
+
+use crate::model::check_count;
+use crate::stored::{CrmSettings, Endpoint, Profile};
+use crate::{Service, v1};
+
+const SETTINGS_ID: &str = "crm";
+const ENDPOINTS_MAX: usize = 16;
+const ACCOUNTS_MAX: usize = 64;
+const URL_BYTES_MAX: usize = 2_048;
+const DEFAULT_TIMEOUT_MS: u32 = 2_000;
+const TIMEOUT_MS_MAX: u32 = 5_000;
+const CONCURRENT_CALLS_MAX: usize = 64;
+const RESPONSE_BYTES_MAX: usize = 256 * 1024;
+const RECORDS_MAX: usize = 20;
+const TEXT_BYTES_MAX: usize = 256;
+/// The shortest key that the Standard Webhooks specification allows.
+const KEY_BYTES_MIN: usize = 24;
+
+impl Entity for CrmSettings {
+    const KIND: &'static str = "crm_settings";
+
+    fn id(&self) -> String {
+        SETTINGS_ID.to_owned()
+    }
+}
+
+/// A node's HTTP client, which is created on first use, and its limit on concurrent calls.
+pub(crate) struct Caller {
+    client: OnceCell<reqwest::Client>,
+    permits: Semaphore,
+}
+
+impl Default for Caller {
+    fn default() -> Self {
+        Self {
+            client: OnceCell::new(),
+            permits: Semaphore::new(CONCURRENT_CALLS_MAX),
+        }
+    }
+}
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
+    handlers.add::<v1::GetCrmSettingsRequest>(|it, _, _| Box::pin(get_settings(it)));
+    handlers.add::<v1::SetCrmSettingsRequest>(|it, request, call| {
+        Box::pin(set_settings(it, request, call))
+    });
+    handlers.add::<v1::GetCrmRecordsRequest>(|it, request, call| {
+        Box::pin(get_records(it, request, call))
+    });
+}
+
+async fn get_settings(service: &Service) -> Result<v1::GetCrmSettingsResponse, Refusal> {
+    let store = &service.context.store;
+    let found = store.get::<CrmSettings>(CONTROL_GROUP, SETTINGS_ID).await?;
+    let revision = found.as_ref().map_or(0, |found| found.revision);
+    let endpoints = found.into_iter().flat_map(|found| found.value.endpoints);
+    let endpoints = endpoints.map(|endpoint| v1::CrmEndpoint {
+        url: endpoint.url,
+        secret_name: endpoint.secret_name,
+        timeout_ms: endpoint.timeout_ms,
+        accounts: endpoint.accounts,
+    });
+    Ok(v1::GetCrmSettingsResponse {
+        endpoints: endpoints.collect(),
+        revision,
+    })
+}
+
+fn is_web_address(text: &str) -> bool {
+    let is_plain = |url: Url| {
+        matches!(url.scheme(), "http" | "https")
+            && url.username().is_empty()
+            && url.password().is_none()
+    };
+    text.len() <= URL_BYTES_MAX && Url::parse(text).is_ok_and(is_plain)
+}
+
+fn parse_endpoint(service: &Service, given: &v1::CrmEndpoint) -> Result<Endpoint, Refusal> {
+    if !is_web_address(&given.url) {
+        let problem = "must be an http or https URL without a user name or a password";
+        return Err(field_invalid("url", problem));
+    }
+    validate::name("secret_name", &given.secret_name)?;
+    if given.timeout_ms > TIMEOUT_MS_MAX {
+        let problem = format!("must be at most {TIMEOUT_MS_MAX}");
+        return Err(field_invalid("timeout_ms", problem));
+    }
+    check_count("accounts", given.accounts.len(), ACCOUNTS_MAX)?;
+    for account in &given.accounts {
+        validate::name("accounts", account)?;
+        service.account(account)?;
+    }
+    Ok(Endpoint {
+        url: given.url.clone(),
+        secret_name: given.secret_name.clone(),
+        timeout_ms: given.timeout_ms,
+        accounts: given.accounts.clone(),
+    })
+}
+
+async fn set_settings(
+    service: &Service,
+    request: &v1::SetCrmSettingsRequest,
+    call: &ForwardCall,
+) -> Result<v1::SetCrmSettingsResponse, Refusal> {
+    check_count("endpoints", request.endpoints.len(), ENDPOINTS_MAX)?;
+    let mut settings = CrmSettings::default();
+    for given in &request.endpoints {
+        settings.endpoints.push(parse_endpoint(service, given)?);
+    }
+    let store = &service.context.store;
+    let rule = || async {
+        let before = store.get::<CrmSettings>(CONTROL_GROUP, SETTINGS_ID).await?;
+        if before.as_ref().map_or(0, |it| it.revision) != request.revision {
+            let message = "the CRM settings have changed since they were read; read them again";
+            return Err(refusal(ErrorReason::Conflict, message));
+        }
+        let mut writes = Transaction::default();
+        writes.create_or_update(before.as_ref(), &settings);
+        Ok((writes, v1::SetCrmSettingsResponse {}))
+    };
+    let target = (CONTROL_GROUP, request.request_id.as_str());
+    store.write(call, target, rule).await
+}
+
+async fn get_records(
+    service: &Service,
+    request: &v1::GetCrmRecordsRequest,
+    call: &ForwardCall,
+) -> Result<v1::GetCrmRecordsResponse, Refusal> {
+    let profile = service.visible(&request.customer_id, call).await?.value;
+    let control = service.context.store.local_control();
+    let settings = control.get::<CrmSettings>(SETTINGS_ID)?;
+    let endpoints = settings.map(|it| it.value.endpoints).unwrap_or_default();
+    let account = profile.members.first().map(|it| it.account.clone());
+    let account = account.unwrap_or_default();
+    let is_free = |name: &str| (service.account(name)).is_ok_and(|it| it.residency.is_anywhere());
+    let is_unrestricted = profile.members.iter().all(|it| is_free(&it.account));
+    let serves = |it: &Endpoint| {
+        it.accounts.contains(&account) || (it.accounts.is_empty() && is_unrestricted)
+    };
+    let Some(endpoint) = endpoints.into_iter().find(serves) else {
+        return Ok(v1::GetCrmRecordsResponse::default());
+    };
+    let timeout_ms = match endpoint.timeout_ms {
+        0 => DEFAULT_TIMEOUT_MS,
+        given => given,
+    };
+    let deadline = Duration::from_millis(timeout_ms.into());
+    let answer = timeout(deadline, ask(service, &endpoint, &profile)).await;
+    let answer = answer.unwrap_or_else(|_| Err(format!("no response within {timeout_ms} ms")));
+    let (body, error) = match answer {
+        Ok(body) => (body, String::new()),
+        Err(error) => (Value::Null, error),
+    };
+    Ok(v1::GetCrmRecordsResponse {
+        configured: true,
+        orders: records(&body["orders"]),
+        warranties: records(&body["warranties"]),
+        returns: records(&body["returns"]),
+        error,
+    })
+}
+
+fn request_body(profile: &Profile) -> String {
+    // An identity that an agent merely added must not reveal its owner's orders.
+    let members = profile.members.iter();
+    let identities = members
+        .filter(|it| profile.is_established(it))
+        .map(|it| json!({"account": it.account, "address": it.address, "verified": it.verified}));
+    let data = json!({
+        "customerId": profile.id,
+        "externalId": profile.details().external_id,
+        "identities": Vec::from_iter(identities),
+    });
+    json!({"type": "customer.lookup", "data": data}).to_string()
+}
+
+fn signing_key(service: &Service, name: &str) -> Result<hmac::Key, String> {
+    let secret = service.context.vault.get(&format!("secret/{name}"));
+    let secret = secret.ok().flatten().unwrap_or_default();
+    let encoded = secret.trim_ascii().strip_prefix(b"whsec_");
+    let key = encoded.and_then(|encoded| STANDARD.decode(encoded).ok());
+    match key.filter(|key| key.len() >= KEY_BYTES_MIN) {
+        Some(key) => Ok(hmac::Key::new(hmac::HMAC_SHA256, &key)),
+        None => Err(format!(
+            "the secret {name} must be whsec_ followed by at least {KEY_BYTES_MIN} bytes in Base64"
+        )),
+    }
+}
+
+/// Makes the call. An error is shown to agents, so it contains neither the URL nor the response.
+async fn ask(service: &Service, endpoint: &Endpoint, profile: &Profile) -> Result<Value, String> {
+    let permit = service.crm.permits.try_acquire();
+    let _permit = permit.map_err(|_| "too many calls to the CRM are in progress")?;
+    let key = signing_key(service, &endpoint.secret_name)?;
+    let env = &service.context.env;
+    let client = service.crm.client.get_or_try_init(|| async {
+        let ca_file = service.context.config.borrow().webhooks.ca_file.clone();
+        let builder = outbound::http::client(env, ("webhooks.ca_file", &ca_file)).await;
+        let builder = builder.map_err(|error| error.to_string())?;
+        builder.build().map_err(|error| error.to_string())
+    });
+    let (id, now_s) = (env.random.uuid(), service.now_ms() / 1_000);
+    let body = request_body(profile);
+    let tag = hmac::sign(&key, format!("{id}.{now_s}.{body}").as_bytes());
+    let request = (client.await?.post(&endpoint.url))
+        .header("content-type", "application/json")
+        .header("webhook-id", id)
+        .header("webhook-timestamp", now_s)
+        .header("webhook-signature", format!("v1,{}", STANDARD.encode(tag)))
+        .body(body);
+    let response = request.send().await.map_err(|error| {
+        tracing::warn!(error = ?error.without_url(), "cannot reach the CRM");
+        "the CRM cannot be reached"
+    })?;
+    if !response.status().is_success() {
+        return Err(format!("HTTP status {}", response.status().as_u16()));
+    }
+    let body = outbound::http::read_body(response, RESPONSE_BYTES_MAX).await;
+    let body = body.map_err(|_| "the response is incomplete or larger than 256 KiB")?;
+    let body = serde_json::from_slice(&body).ok().filter(Value::is_object);
+    body.ok_or_else(|| "the response is not a JSON object".to_owned())
+}
+
+fn records(list: &Value) -> Vec<v1::CrmRecord> {
+    let text = |value: &Value| match value {
+        Value::String(text) => text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned(),
+        Value::Number(number) => number.to_string(),
+        _ => String::new(),
+    };
+    let record = |item: &Value| {
+        let url = item["url"].as_str().filter(|url| is_web_address(url));
+        v1::CrmRecord {
+            id: text(&item["id"]),
+            title: text(&item["title"]),
+            status: text(&item["status"]),
+            date: text(&item["date"]),
+            amount: text(&item["amount"]),
+            url: url.unwrap_or_default().to_owned(),
+        }
+    };
+    let items = list.as_array().into_iter().flatten();
+    let items = items.filter(|item| item.is_object());
+    items.take(RECORDS_MAX).map(record).collect()
+}

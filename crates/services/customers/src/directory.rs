@@ -1,0 +1,366 @@
+//! Finds profiles, and orders the writes of a change that spans cells.
+//!
+//! A change takes effect in one transaction, on one profile. Before it, the change claims the
+//! pointers of new identities, or locks the profile to merge. Neither has an effect by itself, and
+//! both lapse after [`LEASE_MS`]. The transaction also stores a [`PointerUpdate`], whose timer brings
+//! the pointers up to date if the handler could not. So a change may stop at any step.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use proto_api::v1::{ErrorReason, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use records::Record;
+use requests::errors::{RefusalExt as _, already_exists, outcome_unknown, refusal};
+use requests::{customer_records, limits};
+use service_kit::{Address, Entity, Stored, Timer, Transaction};
+use tokio::time::timeout;
+
+use crate::model::{cell_of, hash_of};
+use crate::stored::{Member, Pointer, PointerUpdate, Profile};
+use crate::{DAY_MS, Service};
+
+/// How long a claim or a lock lasts. It exceeds [`CHANGE_TIMEOUT`] by more than any clock skew.
+pub(crate) const LEASE_MS: u64 = 60_000;
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a handler tries to update the pointers before it leaves them to the timer.
+const INLINE_UPDATE_TIMEOUT: Duration = Duration::from_secs(1);
+const UPDATE_DELAY_MS: u64 = 2_000;
+/// How long a pointer update waits for a cell to return.
+const UPDATE_RETENTION_MS: u64 = 7 * DAY_MS;
+
+impl Entity for Pointer {
+    const KIND: &'static str = customer_records::IDENTITY;
+
+    fn id(&self) -> String {
+        self.id.clone()
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        self.expires_wall_ms
+    }
+}
+
+impl Entity for PointerUpdate {
+    const KIND: &'static str = "customer_identity_update";
+    const RESERVED: bool = true;
+
+    fn id(&self) -> String {
+        self.id.clone()
+    }
+
+    fn due_at_ms(&self) -> u64 {
+        self.due_wall_ms
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        self.expires_wall_ms
+    }
+}
+
+/// Returns the refusal for a change that ran into another one.
+pub(crate) fn busy() -> Refusal {
+    let message = "another request is changing this customer; retry after a short delay";
+    refusal(ErrorReason::Conflict, message).retry(limits::RETRY_BUSY_MS)
+}
+
+/// Stops a change before its claims and locks lapse.
+pub(crate) async fn within_lease<T>(
+    change: impl Future<Output = Result<T, Refusal>>,
+) -> Result<T, Refusal> {
+    let done = timeout(CHANGE_TIMEOUT, Box::pin(change)).await;
+    done.unwrap_or_else(|_| Err(outcome_unknown()))
+}
+
+/// An identity's pointer with its cell, and the profile that has the identity.
+pub(crate) struct Lookup {
+    pub(crate) pointer: Option<(u32, Stored<Pointer>)>,
+    pub(crate) profile: Option<Stored<Profile>>,
+}
+
+impl Service {
+    /// Returns a profile's own record, even if it was merged.
+    pub(crate) async fn read(&self, id: &str) -> Result<Option<Stored<Profile>>, Refusal> {
+        let (store, cell) = (&self.context.store, cell_of(id)?);
+        match store.get(cell, id).await {
+            // The cell does not exist or was abandoned.
+            Err(refused) if refused.retry_after_ms == 0 && !store.groups().contains(&cell) => {
+                Ok(None)
+            }
+            found => found,
+        }
+    }
+
+    /// Returns a profile, or the one that it was merged into.
+    pub(crate) async fn resolve(&self, id: &str) -> Result<Option<Stored<Profile>>, Refusal> {
+        let Some(found) = self.read(id).await? else {
+            return Ok(None);
+        };
+        if !found.value.merged_into.is_empty()
+            && let Some(target) = self.read(&found.value.merged_into).await?
+            && target.value.has_merged(id)
+        {
+            return Ok(Some(target));
+        }
+        Ok(Some(found).filter(|found| !found.value.members.is_empty()))
+    }
+
+    pub(crate) fn home_cell(&self, identity: &Address) -> Result<u32, Refusal> {
+        let cluster = &self.context.cluster;
+        cluster.cell_for_customer(&identity.account, &identity.customer)
+    }
+
+    /// Returns the cells that may have an identity's records, starting with the current one. For an
+    /// account that was removed, these are all cells.
+    pub(crate) fn cells(&self, identity: &Address) -> Result<Vec<u32>, Refusal> {
+        match self.home_cell(identity) {
+            Ok(home) => {
+                let previous = self.context.cluster.previous_cells(&identity.account);
+                let previous = previous.into_iter().filter(|cell| *cell != home);
+                Ok(std::iter::once(home).chain(previous).collect())
+            }
+            Err(refused) if refused.reason() == ErrorReason::AccountNotFound => {
+                Ok(self.all_cells())
+            }
+            Err(refused) => Err(refused),
+        }
+    }
+
+    pub(crate) fn all_cells(&self) -> Vec<u32> {
+        let mut cells = self.context.store.groups();
+        cells.retain(|group| *group != service_kit::CONTROL_GROUP);
+        cells
+    }
+
+    /// Looks up an identity. This normally takes two reads.
+    pub(crate) async fn lookup(&self, identity: &Address) -> Result<Lookup, Refusal> {
+        let id = hash_of(identity);
+        for cell in self.cells(identity)? {
+            if let Some(pointer) = self.context.store.get::<Pointer>(cell, &id).await? {
+                let profile = self.resolve(&pointer.value.profile_id).await?;
+                return Ok(Lookup {
+                    profile: profile.filter(|it| it.value.member(identity).is_some()),
+                    pointer: Some((cell, pointer)),
+                });
+            }
+        }
+        Ok(Lookup {
+            pointer: None,
+            profile: None,
+        })
+    }
+
+    /// Returns the writes to `cell` that point a free identity to a new profile.
+    pub(crate) fn take(
+        &self,
+        (cell, found): (u32, &Lookup),
+        pointer: &Pointer,
+    ) -> Result<Transaction, Refusal> {
+        let before = found.pointer.as_ref();
+        if before.is_some_and(|(_, before)| {
+            before.value.profile_id != pointer.profile_id
+                && self.now_ms() < before.value.claimed_until_wall_ms
+        }) {
+            return Err(busy());
+        }
+        let before = before.filter(|it| it.0 == cell).map(|it| &it.1);
+        let mut writes = Transaction::default();
+        writes.create_or_update(before, pointer);
+        Ok(writes)
+    }
+
+    /// Reserves identities for a profile, or fails with `ALREADY_EXISTS` before it reserves any.
+    pub(crate) async fn claim(&self, identities: &[Address], id: &str) -> Result<(), Refusal> {
+        let lookups = Vec::from_iter(identities.iter().map(|it| self.lookup(it)));
+        let mut claims = Vec::new();
+        for (identity, found) in identities.iter().zip(try_join_all(lookups).await?) {
+            match &found.profile {
+                Some(owner) if owner.value.id == id => continue,
+                Some(owner) => return Err(already_exists(Profile::KIND, &owner.value.id)),
+                None => {}
+            }
+            let pointer = Pointer {
+                id: hash_of(identity),
+                profile_id: id.to_owned(),
+                claimed_until_wall_ms: self.now_ms() + LEASE_MS,
+                expires_wall_ms: self.now_ms() + UPDATE_RETENTION_MS,
+                ..Pointer::default()
+            };
+            let cell = self.home_cell(identity)?;
+            claims.push(self.commit(cell, self.take((cell, &found), &pointer)?));
+        }
+        try_join_all(claims).await.map(drop)
+    }
+
+    /// Commits a transaction, or fails with a retry hint if a precondition does not hold.
+    pub(crate) async fn commit(&self, cell: u32, writes: Transaction) -> Result<(), Refusal> {
+        let committed = self.context.store.commit(cell, writes).await?;
+        committed.map(drop).ok_or_else(busy)
+    }
+
+    /// Refuses to change a profile while it is being merged into another one.
+    pub(crate) fn check_unlocked(&self, profile: &Profile) -> Result<(), Refusal> {
+        match self.now_ms() < profile.locked_until_wall_ms {
+            true => Err(busy()),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns the writes that store a new or edited profile, which then no longer expires.
+    pub(crate) fn save(
+        &self,
+        before: Option<&Stored<Profile>>,
+        mut profile: Profile,
+    ) -> Result<Transaction, Refusal> {
+        self.check_unlocked(&profile)?;
+        profile.merged_into.clear();
+        profile.locked_until_wall_ms = 0;
+        profile.expires_wall_ms = 0;
+        profile.updated_wall_ms = self.now_ms();
+        profile.revision += 1;
+        let mut members = profile.members.clone();
+        let removed = before.iter().flat_map(|before| &before.value.members);
+        let removed = removed.filter(|it| profile.member(&it.identity()).is_none());
+        members.extend(removed.cloned());
+        let mut writes = Transaction::default();
+        writes.create_or_update(before, &profile);
+        writes.put(&self.pointer_update(&profile.id, members));
+        Ok(writes)
+    }
+
+    pub(crate) fn pointer_update(&self, profile_id: &str, members: Vec<Member>) -> PointerUpdate {
+        PointerUpdate {
+            id: format!("{profile_id}/{}", self.context.env.random.uuid()),
+            profile_id: profile_id.to_owned(),
+            members,
+            due_wall_ms: self.now_ms() + UPDATE_DELAY_MS,
+            expires_wall_ms: self.now_ms() + UPDATE_RETENTION_MS,
+        }
+    }
+
+    /// Executes a client's change of the profile `id`. `rule` receives the current profile.
+    pub(crate) async fn change<R, F>(
+        &self,
+        call: &ForwardCall,
+        (id, request_id): (&str, &str),
+        rule: impl Fn(Stored<Profile>) -> F,
+    ) -> Result<R, Refusal>
+    where
+        R: prost::Message + Default,
+        F: Future<Output = Result<(Transaction, R), Refusal>>,
+    {
+        // A profile that no longer exists may still have the receipt of this request.
+        let target = self.resolve(id).await?;
+        let target = target.map_or_else(|| id.to_owned(), |found| found.value.id);
+        let cell = cell_of(&target)?;
+        if !self.all_cells().contains(&cell) {
+            self.visible(id, call).await?;
+        }
+        let checked = || async {
+            let found = self.visible(id, call).await?;
+            match found.value.id == target {
+                true => rule(found).await,
+                false => Err(busy()),
+            }
+        };
+        let write = self.context.store.write(call, (cell, request_id), checked);
+        let response = within_lease(write).await?;
+        self.settle(&target).await;
+        Ok(response)
+    }
+
+    /// Tries to apply a profile's pending pointer updates, so that the next conversation sees them.
+    pub(crate) async fn settle(&self, id: &str) {
+        let settle = async {
+            let cell = cell_of(id)?;
+            let scan = service_kit::Scan::prefix(PointerUpdate::KIND, service_kit::Order::Id, id);
+            let pending = self.context.store.scan::<PointerUpdate>(cell, scan).await?;
+            for update in pending.items {
+                self.apply(cell, &update.value).await?;
+            }
+            Ok::<(), Refusal>(())
+        };
+        drop(timeout(INLINE_UPDATE_TIMEOUT, Box::pin(settle)).await);
+    }
+
+    async fn apply(&self, cell: u32, update: &PointerUpdate) -> Result<(), Refusal> {
+        let mut updates = Vec::new();
+        for member in &update.members {
+            updates.push(self.update_pointer(member.identity(), &update.profile_id));
+        }
+        try_join_all(updates).await?;
+        let mut writes = Transaction::default();
+        writes.delete::<PointerUpdate>(&update.id);
+        self.commit(cell, writes).await
+    }
+
+    /// Makes an identity's pointer agree with its profile, and moves it to the identity's current
+    /// cell. The pointer is read before the profile, so a stale update fails its precondition.
+    pub(crate) async fn update_pointer(&self, identity: Address, id: &str) -> Result<(), Refusal> {
+        let Lookup { pointer, profile } = self.lookup(&identity).await?;
+        let profile = match pointer {
+            Some(_) => profile,
+            None => self.resolve(id).await?,
+        };
+        let wanted = profile.and_then(|profile| pointer_to(&profile.value, &identity));
+        let home = self.home_cell(&identity).ok();
+        let home = home.or(pointer.as_ref().map(|it| it.0));
+        if let Some((wanted, home)) = wanted.as_ref().zip(home) {
+            let before = pointer.as_ref().filter(|it| it.0 == home).map(|it| &it.1);
+            if before.is_none_or(|before| before.value != *wanted) {
+                let mut writes = Transaction::default();
+                writes.create_or_update(before, wanted).use_reserve();
+                self.commit(home, writes).await?;
+            }
+        }
+        let Some((cell, before)) = pointer else {
+            return Ok(());
+        };
+        let is_obsolete = match wanted {
+            Some(_) => home != Some(cell),
+            None => before.value.claimed_until_wall_ms <= self.now_ms(),
+        };
+        if is_obsolete {
+            let mut writes = Transaction::default();
+            writes.require_unchanged(&before);
+            writes.delete::<Pointer>(&before.value.id);
+            self.commit(cell, writes).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the pointer that an identity needs, or `None` if the profile does not have it.
+pub(crate) fn pointer_to(profile: &Profile, identity: &Address) -> Option<Pointer> {
+    let member = profile.member(identity)?;
+    let details = profile.is_established(member).then(|| profile.details());
+    let details = details.unwrap_or_default();
+    Some(Pointer {
+        level: details.level,
+        tags: details.tags,
+        id: hash_of(identity),
+        // The pointer stays with a merged profile, so that an unmerge is a single write.
+        profile_id: match member.origin.is_empty() {
+            true => profile.id.clone(),
+            false => member.origin.clone(),
+        },
+        claimed_until_wall_ms: 0,
+        expires_wall_ms: profile.expires_wall_ms,
+    })
+}
+
+/// Applies the pointer updates that their handlers left behind.
+pub(crate) struct PointerTimer(pub(crate) Arc<Service>);
+
+#[async_trait::async_trait]
+impl Timer for PointerTimer {
+    fn kind(&self) -> &'static str {
+        PointerUpdate::KIND
+    }
+
+    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
+        let update = Stored::<PointerUpdate>::decode(due)?;
+        self.0.apply(group, &update.value).await
+    }
+}

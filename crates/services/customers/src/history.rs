@@ -1,0 +1,172 @@
+//! A customer's conversations on all channels and in all cells.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use futures::future::try_join_all;
+use proto_api::rpc::Rpc;
+use proto_api::v1::{
+    ConversationSummary, GetConversationRequest, ListConversationsRequest,
+    ListConversationsResponse, Refusal, Role, SearchArchiveRequest,
+    SupervisorServiceGetTranscriptRequest,
+};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{not_found, permission_denied};
+use requests::methods::Handlers;
+use service_kit::{Address, principal};
+
+use crate::contacts::identity_of;
+use crate::stored::Profile;
+use crate::{Service, v1};
+
+const HISTORY_MAX: usize = 100;
+/// How long a list waits for a cell before it reports the cell as missing.
+const CELL_DEADLINE_MS: u64 = 2_000;
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
+    handlers.add::<v1::ListCustomerConversationsRequest>(|it, request, call| {
+        Box::pin(list(it, request, call))
+    });
+    handlers.add::<v1::GetCustomerTranscriptRequest>(|it, request, call| {
+        Box::pin(transcript(it, request, call))
+    });
+}
+
+/// Returns the request for an identity's conversations that have not ended.
+pub(crate) fn open_request(identity: &Address) -> ListConversationsRequest {
+    ListConversationsRequest {
+        account: identity.account.clone(),
+        customer: identity.customer.clone(),
+        ..ListConversationsRequest::default()
+    }
+}
+
+/// Returns the request for the first page of an identity's ended conversations.
+pub(crate) fn ended_request(identity: &Address) -> SearchArchiveRequest {
+    SearchArchiveRequest {
+        account: identity.account.clone(),
+        customer: identity.customer.clone(),
+        page_size: HISTORY_MAX as u32,
+        include_synthetic: true,
+        ..SearchArchiveRequest::default()
+    }
+}
+
+/// Reads a list within a supervisor's limits. Other callers see all of it.
+async fn read_list<R: Rpc>(
+    service: &Service,
+    request: &R,
+    call: &ForwardCall,
+) -> Result<R::Response, Refusal> {
+    let (api, caller) = (&service.context.api, principal(call)?);
+    if caller.sites.is_empty() && caller.queues.is_empty() {
+        let read = api.call_as_system_with_deadline(request, CELL_DEADLINE_MS);
+        return read.await;
+    }
+    let parent = ForwardCall {
+        deadline_ms: CELL_DEADLINE_MS,
+        ..call.clone()
+    };
+    api.call_as_caller(request, &parent).await
+}
+
+async fn list_identity(
+    service: &Service,
+    identity: Address,
+    call: &ForwardCall,
+) -> Result<ListConversationsResponse, Refusal> {
+    // In this order, a conversation that ends in between is not missed.
+    let mut found = read_list(service, &open_request(&identity), call).await?;
+    let ended = read_list(service, &ended_request(&identity), call).await?;
+    found.conversations.extend(ended.conversations);
+    found.missing_cells.extend(ended.missing_cells);
+    Ok(found)
+}
+
+async fn list(
+    service: &Service,
+    request: &v1::ListCustomerConversationsRequest,
+    call: &ForwardCall,
+) -> Result<v1::ListCustomerConversationsResponse, Refusal> {
+    let profile = service.visible(&request.customer_id, call).await?.value;
+    let mut reads = Vec::new();
+    for identity in profile.identities() {
+        reads.push(list_identity(service, identity, call));
+    }
+    let (mut conversations, mut missing_cells) = (Vec::new(), Vec::new());
+    for found in try_join_all(reads).await? {
+        conversations.extend(found.conversations);
+        missing_cells.extend(found.missing_cells);
+    }
+    conversations.sort_by_key(|it| Reverse((it.opened_wall_ms, it.conversation_id.clone())));
+    conversations.dedup_by(|a, b| a.conversation_id == b.conversation_id);
+    conversations.truncate(HISTORY_MAX);
+    if principal(call)?.role() == Role::Agent {
+        // An agent may see that a conversation took place, but not what was written in it.
+        for conversation in &mut conversations {
+            conversation.rating_comment.clear();
+            conversation.close_reason.clear();
+            conversation.attributes.clear();
+        }
+    }
+    missing_cells.sort();
+    missing_cells.dedup();
+    Ok(v1::ListCustomerConversationsResponse {
+        conversations,
+        missing_cells,
+    })
+}
+
+/// Returns true if the agent of `current` may read `past`. Agents can add any identity to a profile,
+/// so that alone is not enough.
+fn is_same_person(
+    profile: &Profile,
+    current: &ConversationSummary,
+    past: &ConversationSummary,
+) -> bool {
+    let member = |conversation| profile.member(&identity_of(conversation));
+    member(current).zip(member(past)).is_some_and(|(a, b)| {
+        a == b || a.is_proven_same(b) || (profile.is_owner(a) && profile.is_owner(b))
+    })
+}
+
+async fn transcript(
+    service: &Service,
+    request: &v1::GetCustomerTranscriptRequest,
+    call: &ForwardCall,
+) -> Result<v1::GetCustomerTranscriptResponse, Refusal> {
+    let (api, caller) = (&service.context.api, principal(call)?);
+    let profile = service.visible(&request.customer_id, call).await?.value;
+    let read = SupervisorServiceGetTranscriptRequest {
+        conversation_id: request.conversation_id.clone(),
+        after_sequence: request.after_sequence,
+        ..Default::default()
+    };
+    let mut current = None;
+    let page = if caller.role() == Role::Agent {
+        let conversation_id = request.current_conversation_id.clone();
+        let own = GetConversationRequest { conversation_id };
+        current = api.call_as_caller(&own, call).await?.conversation;
+        let is_own = |it: &ConversationSummary| it.agent == caller.agent && it.ended_wall_ms == 0;
+        if caller.agent.is_empty() || !current.as_ref().is_some_and(is_own) {
+            let message = "current_conversation_id must be a conversation that you are handling";
+            return Err(permission_denied(message));
+        }
+        api.call_as_system(&read).await?
+    } else {
+        api.call_as_caller(&read, call).await?
+    };
+    let past = page.conversation.unwrap_or_default();
+    if profile.member(&identity_of(&past)).is_none() {
+        return Err(not_found("conversation", &request.conversation_id));
+    }
+    if current.is_some_and(|current| !is_same_person(&profile, &current, &past)) {
+        return Err(permission_denied(
+            "the two conversations are not proven to be the same person's; verify the identity first",
+        ));
+    }
+    Ok(v1::GetCustomerTranscriptResponse {
+        items: page.items,
+        has_more: page.has_more,
+    })
+}

@@ -1,0 +1,211 @@
+//! Imports profiles from CSV. A row matches the profile that has one of its identities.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use csv::StringRecord;
+use futures::stream::{self, StreamExt as _};
+use proto_api::v1::Refusal;
+use requests::errors::field_invalid;
+use requests::methods::Handlers;
+use requests::validate;
+use service_kit::Address;
+
+use crate::model::address;
+use crate::stored::Details;
+use crate::{Service, v1};
+
+const ROWS_MAX: usize = 200;
+const CONCURRENT_ROWS: usize = 32;
+/// The size at which [`split_import`] ends a batch, well below the limit of a request.
+const BATCH_BYTES: usize = 64 * 1024;
+const ERRORS_MAX: usize = 200;
+const COLUMNS: &str = "external_id name language region time_zone level tags";
+
+/// A valid row.
+struct Row {
+    line: u32,
+    record: StringRecord,
+    identities: Vec<Address>,
+    details: Details,
+}
+
+/// A part of a CSV file that fits in one `ImportCustomers` call.
+#[derive(Debug, Default)]
+pub struct ImportBatch {
+    /// The header and the rows.
+    pub csv: String,
+    /// Each row's line number in the file, by its line number in `csv`.
+    pub lines: BTreeMap<u32, u32>,
+}
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
+    handlers.add::<v1::ImportCustomersRequest>(|it, request, _| Box::pin(import(it, request)));
+}
+
+/// Validates a whole CSV file, and splits it into batches of at most `rows_max` rows.
+///
+/// # Errors
+/// Returns the first 200 problems that can be found without the cluster.
+pub fn split_import(csv: &str, rows_max: usize) -> Result<Vec<ImportBatch>, Vec<v1::ImportError>> {
+    let (header, rows) = parse(csv)?;
+    let mut batches: Vec<ImportBatch> = Vec::new();
+    for row in rows {
+        let has_room = |it: &ImportBatch| it.lines.len() < rows_max && it.csv.len() < BATCH_BYTES;
+        let mut batch = batches.pop_if(|it| has_room(it)).unwrap_or_default();
+        if batch.csv.is_empty() {
+            batch.csv = encode(&header);
+        }
+        let line = u32::try_from(batch.csv.lines().count() + 1).unwrap_or(u32::MAX);
+        batch.lines.insert(line, row.line);
+        batch.csv += &encode(&row.record);
+        batches.push(batch);
+    }
+    Ok(batches)
+}
+
+fn encode(record: &StringRecord) -> String {
+    let quote = |cell: &str| format!("\"{}\"", cell.replace('"', "\"\""));
+    Vec::from_iter(record.iter().map(quote)).join(",") + "\n"
+}
+
+fn error(line: u32, message: impl Into<String>) -> v1::ImportError {
+    let message = message.into();
+    v1::ImportError { line, message }
+}
+
+fn parse(csv: &str) -> Result<(StringRecord, Vec<Row>), Vec<v1::ImportError>> {
+    // The parser's line numbers lag by one after a carriage return.
+    let csv = csv.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+    let mut builder = csv::ReaderBuilder::new();
+    let builder = builder.flexible(true).trim(csv::Trim::All);
+    let mut reader = builder.from_reader(csv.as_bytes());
+    let header = reader.headers().cloned().unwrap_or_default();
+    check_header(&header).map_err(|message| vec![error(1, message)])?;
+    let (mut rows, mut errors, mut seen) = (Vec::new(), Vec::new(), BTreeMap::new());
+    for record in reader.into_records() {
+        let record = record.map_err(|cause| vec![error(1, cause.to_string())])?;
+        let line = record.position().map_or(0, csv::Position::line);
+        let line = u32::try_from(line).unwrap_or(u32::MAX);
+        match parse_row(&header, record, line) {
+            Ok(row) => {
+                let identities = row.identities.iter();
+                let earlier = identities.filter_map(|it| seen.insert(it.clone(), line));
+                let repeats =
+                    |earlier| error(line, format!("repeats an identity of line {earlier}"));
+                errors.extend(earlier.max().map(repeats));
+                rows.push(row);
+            }
+            Err(refused) => errors.push(error(line, refused.message)),
+        }
+        if errors.len() >= ERRORS_MAX {
+            break;
+        }
+    }
+    match errors.is_empty() {
+        true => Ok((header, rows)),
+        false => Err(errors),
+    }
+}
+
+fn check_header(header: &StringRecord) -> Result<(), String> {
+    let mut seen = BTreeSet::new();
+    for (number, column) in (1_u32..).zip(header) {
+        let is_known = match column.split_once('.') {
+            Some(("identity" | "field", name)) => validate::name("column", name).is_ok(),
+            _ => COLUMNS.split(' ').any(|known| known == column),
+        };
+        if !is_known || !seen.insert(column) {
+            return Err(format!(
+                "column {number} is unknown or repeated; use identity.ACCOUNT, field.NAME or one of: {COLUMNS}"
+            ));
+        }
+    }
+    match header.iter().any(|column| column.starts_with("identity.")) {
+        true => Ok(()),
+        false => Err("the header needs a column named identity.ACCOUNT".to_owned()),
+    }
+}
+
+fn parse_row(header: &StringRecord, record: StringRecord, line: u32) -> Result<Row, Refusal> {
+    if record.len() != header.len() {
+        let problem = format!("has {} columns instead of {}", record.len(), header.len());
+        return Err(field_invalid("row", problem));
+    }
+    let (mut details, mut identities) = (v1::CustomerDetails::default(), Vec::new());
+    for (column, cell) in header.iter().zip(&record).filter(|it| !it.1.is_empty()) {
+        let text = cell.to_owned();
+        match column.split_once('.').unwrap_or((column, "")) {
+            ("identity", account) => identities.push(address(account, cell)?),
+            ("field", name) => drop(details.fields.insert(name.to_owned(), text)),
+            ("tags", _) => details.tags = cell.split(';').map(str::to_owned).collect(),
+            ("name", _) => details.name = text,
+            ("language", _) => details.language = text,
+            ("region", _) => details.region = text,
+            ("time_zone", _) => details.time_zone = text,
+            ("level", _) => details.level = text,
+            _ => details.external_id = text,
+        }
+    }
+    if identities.is_empty() {
+        return Err(field_invalid("row", "has no identity"));
+    }
+    Ok(Row {
+        details: Details::parse(Some(&details))?,
+        line,
+        record,
+        identities,
+    })
+}
+
+async fn import(
+    service: &Service,
+    request: &v1::ImportCustomersRequest,
+) -> Result<v1::ImportCustomersResponse, Refusal> {
+    validate::request_id(&request.request_id)?;
+    let failed = |errors| v1::ImportCustomersResponse {
+        errors,
+        ..Default::default()
+    };
+    let rows = match parse(&request.csv) {
+        Ok((_, rows)) if rows.len() <= ROWS_MAX => rows,
+        Ok(_) => return Err(field_invalid("csv", format!("has over {ROWS_MAX} rows"))),
+        Err(errors) => return Ok(failed(errors)),
+    };
+    let mut plans = Vec::new();
+    for row in &rows {
+        plans.push(service.plan(&row.identities, &row.details));
+    }
+    let plans: Vec<_> = stream::iter(plans)
+        .buffered(CONCURRENT_ROWS)
+        .collect()
+        .await;
+    let (mut response, mut matched) = (failed(Vec::new()), BTreeMap::new());
+    for (row, plan) in rows.iter().zip(plans) {
+        match plan.map(|plan| plan.before) {
+            Ok(None) => response.created += 1,
+            Ok(Some(before)) => match matched.insert(before.value.id, row.line) {
+                None => response.updated += 1,
+                Some(line) => {
+                    let message = format!("matches the same profile as line {line}");
+                    response.errors.push(error(row.line, message));
+                }
+            },
+            Err(refused) if refused.retry_after_ms > 0 => return Err(refused),
+            Err(refused) => response.errors.push(error(row.line, refused.message)),
+        }
+    }
+    if !response.errors.is_empty() {
+        return Ok(failed(response.errors));
+    }
+    let mut links = Vec::new();
+    for row in rows.iter().filter(|_| !request.dry_run) {
+        links.push(service.link_proven(&row.identities, &row.details));
+    }
+    let done: Vec<_> = stream::iter(links)
+        .buffered(CONCURRENT_ROWS)
+        .collect()
+        .await;
+    done.into_iter().try_for_each(|result| result.map(drop))?;
+    Ok(response)
+}

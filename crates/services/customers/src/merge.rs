@@ -1,0 +1,137 @@
+//! Merges and unmerges profiles.
+//!
+//! A merged profile keeps its record. It is merged exactly while the profile that it names in
+//! `merged_into` lists it, so both operations take effect with one write to that profile.
+
+use std::sync::Arc;
+
+use proto_api::v1::Refusal;
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::not_found;
+use requests::methods::Handlers;
+use service_kit::{Entity as _, Event, Stored, Transaction, principal};
+
+use crate::directory::{LEASE_MS, busy};
+use crate::model::{cell_of, not_allowed};
+use crate::stored::{Member, Merged, Profile};
+use crate::{Service, v1};
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
+    handlers
+        .add::<v1::MergeCustomersRequest>(|it, request, call| Box::pin(merge(it, request, call)));
+    handlers.add::<v1::UnmergeCustomerRequest>(|it, request, call| {
+        Box::pin(unmerge(it, request, call))
+    });
+}
+
+impl Service {
+    /// Adds `other` to `profile` in memory. Verification groups stay apart, and no details are
+    /// copied, so that an unmerge leaves nothing of one person in the other's profile.
+    pub(crate) fn absorb(&self, profile: &mut Profile, other: &Profile) -> Result<(), Refusal> {
+        if !other.merged.is_empty() {
+            return Err(not_allowed(format!(
+                "{} contains merged profiles; unmerge them, or merge in the other direction",
+                other.id
+            )));
+        }
+        let members = other.members.iter().map(|member| Member {
+            origin: other.id.clone(),
+            ..member.clone()
+        });
+        profile.members.extend(members);
+        profile.merged.push(Merged {
+            id: other.id.clone(),
+            name: other.details().name,
+            wall_ms: self.now_ms(),
+        });
+        profile.check_size()?;
+        self.check_residency(profile, &[])
+    }
+
+    /// Prepares `other` to be merged into the profile `id`, and keeps it from changing meanwhile.
+    pub(crate) async fn lock(&self, other: &Stored<Profile>, id: &str) -> Result<(), Refusal> {
+        if other.value.merged_into != id {
+            self.check_unlocked(&other.value)?;
+        }
+        let locked = Profile {
+            merged_into: id.to_owned(),
+            locked_until_wall_ms: self.now_ms() + LEASE_MS,
+            expires_wall_ms: 0,
+            ..other.value.clone()
+        };
+        let mut writes = Transaction::default();
+        writes.update(other, &locked);
+        self.commit(cell_of(&locked.id)?, writes).await
+    }
+}
+
+async fn merge(
+    service: &Service,
+    request: &v1::MergeCustomersRequest,
+    call: &ForwardCall,
+) -> Result<v1::MergeCustomersResponse, Refusal> {
+    let caller = principal(call)?;
+    let rule = |found: Stored<Profile>| async move {
+        let other = service.visible(&request.merged_customer_id, call).await?;
+        let mut profile = found.value.clone();
+        if other.value.id == profile.id {
+            return Err(not_allowed("these IDs name the same profile"));
+        }
+        service.require_supervises(caller, &profile)?;
+        service.require_supervises(caller, &other.value)?;
+        service.absorb(&mut profile, &other.value)?;
+        let mut writes = service.save(Some(&found), profile)?;
+        writes.event(Event {
+            kind: "customer.merged".to_owned(),
+            subject: found.value.id.clone(),
+            principal: caller.label(),
+            data: vec![("merged".to_owned(), other.value.id.clone())],
+        });
+        service.lock(&other, &found.value.id).await?;
+        Ok((writes, v1::MergeCustomersResponse {}))
+    };
+    let target = (request.customer_id.as_str(), request.request_id.as_str());
+    service.change(call, target, rule).await
+}
+
+async fn unmerge(
+    service: &Service,
+    request: &v1::UnmergeCustomerRequest,
+    call: &ForwardCall,
+) -> Result<v1::UnmergeCustomerResponse, Refusal> {
+    let id = request.merged_customer_id.as_str();
+    let other = service.read(id).await?;
+    let other = &other.ok_or_else(|| not_found(Profile::KIND, id))?;
+    let not_merged = || not_allowed(format!("{id} is not merged into another profile"));
+    if other.value.merged_into.is_empty() {
+        return Err(not_merged());
+    }
+    let rule = |found: Stored<Profile>| async move {
+        let mut profile = found.value.clone();
+        service.require_supervises(principal(call)?, &profile)?;
+        if !profile.has_merged(id) {
+            return Err(not_merged());
+        }
+        if other.value.members.is_empty() {
+            return Err(not_allowed("the customer is being erased"));
+        }
+        profile.merged.retain(|merged| merged.id != id);
+        profile.members.retain(|member| member.origin != id);
+        let writes = service.save(Some(&found), profile)?;
+        // The merge has committed, so its lock is no longer needed.
+        let current = service.read(id).await?.ok_or_else(busy)?;
+        let unlocked = Profile {
+            locked_until_wall_ms: 0,
+            ..current.value.clone()
+        };
+        let mut unlock = Transaction::default();
+        unlock.update(&current, &unlocked);
+        service.commit(cell_of(id)?, unlock).await?;
+        Ok((writes, v1::UnmergeCustomerResponse {}))
+    };
+    let target = (
+        other.value.merged_into.as_str(),
+        request.request_id.as_str(),
+    );
+    service.change(call, target, rule).await
+}

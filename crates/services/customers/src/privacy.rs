@@ -1,0 +1,266 @@
+//! Exports and erases everything that is stored about a customer.
+//!
+//! Erasure goes from the leaves to the root: the other services need the conversations' IDs, which
+//! the tombstones hide, and a repeat needs the profile. So it can be repeated after any step.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
+
+use futures::future::try_join_all;
+use proto_api::v1::{
+    ConversationState, ConversationSummary, EndConversationRequest, ErrorReason, Refusal,
+};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{RefusalExt as _, field_invalid, refusal};
+use requests::methods::Handlers;
+use requests::{customer_records, limits, validate};
+use serde_json::{Value, json};
+use service_kit::{
+    Address, DataSubject, Entity, Event, PersonalData, Stored, Transaction, principal,
+};
+
+use crate::history::{ended_request, open_request};
+use crate::model::{cell_of, hash_of};
+use crate::stored::{Erasure, Profile};
+use crate::{DAY_MS, Service, v1};
+
+const REASON_BYTES_MAX: usize = 1024;
+
+/// A tombstone never expires, because a backup or a longer retention can outlast any fixed time.
+impl Entity for Erasure {
+    const KIND: &'static str = customer_records::TOMBSTONE;
+    const RESERVED: bool = true;
+
+    fn id(&self) -> String {
+        self.id.clone()
+    }
+}
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
+    handlers
+        .add::<v1::ExportCustomerRequest>(|it, request, call| Box::pin(export(it, request, call)));
+    handlers
+        .add::<v1::EraseCustomerRequest>(|it, request, call| Box::pin(erase(it, request, call)));
+}
+
+/// Refuses a list that lacks some cells' conversations, or some that are being repaired.
+fn require_complete(missing_cells: &[String], damaged: u32) -> Result<(), Refusal> {
+    let message = match (missing_cells, damaged) {
+        ([], 0) => return Ok(()),
+        ([], _) => "some of the customer's conversations are being repaired; retry".to_owned(),
+        (cells, _) => format!("no response from {}; retry later", cells.join(", ")),
+    };
+    Err(refusal(ErrorReason::QuorumLost, message).retry(limits::RETRY_QUORUM_MS))
+}
+
+impl Service {
+    fn personal_data(&self) -> Vec<Arc<dyn PersonalData>> {
+        let services = self.context.links.personal_data.lock();
+        services.iter().filter_map(Weak::upgrade).collect()
+    }
+
+    async fn list_open(&self, identity: &Address) -> Result<Vec<ConversationSummary>, Refusal> {
+        let request = open_request(identity);
+        let found = self.context.api.call_as_system(&request).await?;
+        require_complete(&found.missing_cells, 0)?;
+        Ok(found.conversations)
+    }
+
+    /// Returns a page of an identity's conversations, and the next page's token. The first page
+    /// also has the open ones.
+    async fn list_page(
+        &self,
+        identity: &Address,
+        token: &str,
+    ) -> Result<(Vec<ConversationSummary>, String), Refusal> {
+        let mut found = match token {
+            "" => self.list_open(identity).await?,
+            _ => Vec::new(),
+        };
+        let mut request = ended_request(identity);
+        token.clone_into(&mut request.page_token);
+        let ended = self.context.api.call_as_system(&request).await?;
+        require_complete(&ended.missing_cells, ended.damaged)?;
+        let has_ended = |id: &str| {
+            ended
+                .conversations
+                .iter()
+                .any(|it| it.conversation_id == id)
+        };
+        found.retain(|open| !has_ended(&open.conversation_id));
+        found.extend(ended.conversations);
+        Ok((found, ended.next_page_token))
+    }
+
+    /// Returns all conversations of an identity, and when the last ended one was opened.
+    async fn subject(&self, identity: Address) -> Result<(DataSubject, u64), Refusal> {
+        let (mut conversation_ids, mut latest_ms, mut token) = (Vec::new(), 0, String::new());
+        loop {
+            let (page, next) = self.list_page(&identity, &token).await?;
+            for conversation in page {
+                if conversation.ended_wall_ms != 0 {
+                    latest_ms = conversation.opened_wall_ms.max(latest_ms);
+                }
+                conversation_ids.push(conversation.conversation_id);
+            }
+            if next.is_empty() {
+                let subject = DataSubject {
+                    identity,
+                    conversation_ids,
+                };
+                return Ok((subject, latest_ms));
+            }
+            token = next;
+        }
+    }
+
+    /// Returns the records of the merged profiles and of the other services, by kind.
+    async fn other_records(&self, profile: &Profile) -> Result<String, Refusal> {
+        let mut records: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
+        for merged in &profile.merged {
+            let found = self.read(&merged.id).await?;
+            let it = found.map(|found| found.value.details()).unwrap_or_default();
+            records.entry("merged_profile").or_default().push(json!({
+                "customerId": merged.id, "name": it.name, "language": it.language,
+                "region": it.region, "timeZone": it.time_zone, "level": it.level,
+                "tags": it.tags, "fields": it.fields, "externalId": it.external_id,
+            }));
+        }
+        for identity in profile.identities() {
+            let (subject, _) = self.subject(identity).await?;
+            for service in self.personal_data() {
+                for (kind, value) in service.export(&subject).await? {
+                    records.entry(kind).or_default().push(value);
+                }
+            }
+        }
+        Ok(json!(records).to_string())
+    }
+
+    async fn erase_identity(&self, identity: Address) -> Result<(), Refusal> {
+        let mut latest_ms = self.now_ms();
+        for open in self.list_open(&identity).await? {
+            latest_ms = latest_ms.max(open.opened_wall_ms);
+            if open.state() == ConversationState::WrapUp {
+                continue;
+            }
+            let end = EndConversationRequest {
+                conversation_id: open.conversation_id,
+                request_id: self.context.env.random.uuid(),
+                supervisor: "system".to_owned(),
+                reason: "The customer's data was erased.".to_owned(),
+            };
+            match self.context.api.call_as_system(&end).await {
+                Err(refused) if refused.reason() != ErrorReason::ConversationClosed => {
+                    return Err(refused);
+                }
+                _ => {}
+            }
+        }
+        let mut cells = BTreeSet::from_iter(self.cells(&identity)?);
+        let (subject, opened_ms) = self.subject(identity).await?;
+        for service in self.personal_data() {
+            service.erase(&subject).await?;
+        }
+        for id in &subject.conversation_ids {
+            cells.insert(validate::conversation(id)?.cell.0);
+        }
+        let id = hash_of(&subject.identity);
+        for cell in cells {
+            let before = self.context.store.get::<Erasure>(cell, &id).await?;
+            let earlier_ms = before.as_ref().map_or(0, |it| it.value.erased_wall_ms);
+            let tombstone = Erasure {
+                // A cell's clock can be ahead of this node's.
+                erased_wall_ms: latest_ms.max(opened_ms).max(earlier_ms),
+                id: id.clone(),
+            };
+            let mut writes = Transaction::default();
+            writes.create_or_update(before.as_ref(), &tombstone);
+            self.commit(cell, writes).await?;
+        }
+        Ok(())
+    }
+
+    /// Empties the record of a merged profile. For a repeat, its ID still resolves for a while.
+    async fn erase_merged(&self, id: &str, merged_into: &str) -> Result<(), Refusal> {
+        if self.read(id).await?.is_none() {
+            return Ok(());
+        }
+        let mut writes = Transaction::default();
+        writes.put(&Profile {
+            merged_into: merged_into.to_owned(),
+            expires_wall_ms: self.now_ms() + 7 * DAY_MS,
+            ..Profile::new(id.to_owned(), 0)
+        });
+        writes.use_reserve();
+        self.commit(cell_of(id)?, writes).await
+    }
+}
+
+async fn export(
+    service: &Service,
+    request: &v1::ExportCustomerRequest,
+    call: &ForwardCall,
+) -> Result<v1::ExportCustomerResponse, Refusal> {
+    let profile = service.visible(&request.customer_id, call).await?.value;
+    // The token is the number of an identity, and the archive's token for that identity.
+    let (number, token) = match request.page_token.as_str() {
+        "" => ("0", ""),
+        token => token.split_once(':').unwrap_or_default(),
+    };
+    let invalid = || field_invalid("page_token", "is not from this export");
+    let number: usize = number.parse().map_err(|_| invalid())?;
+    let identity = profile.members.get(number).ok_or_else(invalid)?.identity();
+    let (conversations, next) = service.list_page(&identity, token).await?;
+    let next_page_token = match next.is_empty() {
+        false => format!("{number}:{next}"),
+        true if number + 1 < profile.members.len() => format!("{}:", number + 1),
+        true => String::new(),
+    };
+    let records_json = match request.page_token.is_empty() {
+        true => service.other_records(&profile).await?,
+        false => String::new(),
+    };
+    Ok(v1::ExportCustomerResponse {
+        customer: Some(profile.to_api()),
+        conversations,
+        next_page_token,
+        records_json,
+    })
+}
+
+async fn erase(
+    service: &Service,
+    request: &v1::EraseCustomerRequest,
+    call: &ForwardCall,
+) -> Result<v1::EraseCustomerResponse, Refusal> {
+    validate::max_bytes("reason", &request.reason, REASON_BYTES_MAX)?;
+    if request.reason.trim().is_empty() {
+        return Err(field_invalid("reason", "is required"));
+    }
+    let rule = |found: Stored<Profile>| async move {
+        let profile = &found.value;
+        service.check_unlocked(profile)?;
+        let mut erasures = Vec::new();
+        for identity in profile.identities() {
+            erasures.push(service.erase_identity(identity));
+        }
+        let identities = try_join_all(erasures).await?.len() as u32;
+        for merged in &profile.merged {
+            service.erase_merged(&merged.id, &profile.id).await?;
+        }
+        let mut writes = Transaction::default();
+        writes.require_unchanged(&found);
+        writes.delete::<Profile>(&profile.id);
+        writes.put(&service.pointer_update(&profile.id, profile.members.clone()));
+        writes.event(Event {
+            kind: "customer.erased".to_owned(),
+            subject: profile.id.clone(),
+            principal: principal(call)?.label(),
+            data: Vec::new(),
+        });
+        Ok((writes, v1::EraseCustomerResponse { identities }))
+    };
+    let target = (request.customer_id.as_str(), request.request_id.as_str());
+    service.change(call, target, rule).await
+}

@@ -1,0 +1,203 @@
+//! Reads, creates and edits single profiles.
+
+use std::sync::Arc;
+
+use proto_api::v1::{ErrorReason, GetConversationRequest, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{already_exists, field_invalid, not_found, permission_denied, refusal};
+use requests::methods::Handlers;
+use service_kit::{Address, Entity as _, Stored, principal};
+
+use crate::access::require_may_verify;
+use crate::directory::within_lease;
+use crate::model::{IDENTITIES_MAX, address, address_of, check_count, not_allowed, profile_id};
+use crate::stored::{Details, Profile};
+use crate::{Service, v1};
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
+    handlers.add::<v1::GetCustomerRequest>(|it, request, call| Box::pin(get(it, request, call)));
+    handlers
+        .add::<v1::CreateCustomerRequest>(|it, request, call| Box::pin(create(it, request, call)));
+    handlers
+        .add::<v1::UpdateCustomerRequest>(|it, request, call| Box::pin(update(it, request, call)));
+    handlers.add::<v1::AddIdentityRequest>(|it, request, call| Box::pin(add(it, request, call)));
+    handlers
+        .add::<v1::RemoveIdentityRequest>(|it, request, call| Box::pin(remove(it, request, call)));
+}
+
+async fn get(
+    service: &Service,
+    request: &v1::GetCustomerRequest,
+    call: &ForwardCall,
+) -> Result<v1::GetCustomerResponse, Refusal> {
+    let caller = principal(call)?;
+    let (id, conversation_id) = (&request.customer_id, &request.conversation_id);
+    let profile = match (id.is_empty(), &request.identity, conversation_id.is_empty()) {
+        (false, None, true) => service.visible(id, call).await?.value,
+        (true, Some(key), true) => {
+            let found = service.lookup(&address_of(Some(key))?).await?.profile;
+            let found = found.filter(|found| service.may_see(caller, &found.value));
+            found
+                .ok_or_else(|| not_found(Profile::KIND, "with this identity"))?
+                .value
+        }
+        (true, None, false) => {
+            let read = GetConversationRequest {
+                conversation_id: conversation_id.clone(),
+            };
+            let found = service.context.api.call_as_caller(&read, call).await?;
+            let conversation = found.conversation.unwrap_or_default();
+            service.profile_for(&conversation).await?
+        }
+        _ => {
+            let problem = "or identity or conversation_id is required; set only one of them";
+            return Err(field_invalid("customer_id", problem));
+        }
+    };
+    let customer = Some(profile.to_api());
+    Ok(v1::GetCustomerResponse { customer })
+}
+
+/// Validates an identity and the caller's right to mark it as verified.
+fn parse_identity(given: &v1::Identity, call: &ForwardCall) -> Result<Address, Refusal> {
+    if given.verified {
+        require_may_verify(principal(call)?)?;
+    }
+    address(&given.account, &given.address)
+}
+
+/// Sets a profile's details. The level and the external ID need a supervisor.
+fn set_details(
+    service: &Service,
+    profile: &mut Profile,
+    details: &Details,
+    call: &ForwardCall,
+) -> Result<(), Refusal> {
+    let before = profile.details();
+    if before.level != details.level || before.external_id != details.external_id {
+        service.require_supervises(principal(call)?, profile)?;
+    }
+    profile.details = Some(details.clone());
+    Ok(())
+}
+
+async fn create(
+    service: &Service,
+    request: &v1::CreateCustomerRequest,
+    call: &ForwardCall,
+) -> Result<v1::CreateCustomerResponse, Refusal> {
+    let caller = principal(call)?;
+    let details = Details::parse(request.details.as_ref())?;
+    check_count("identities", request.identities.len(), IDENTITIES_MAX)?;
+    let first = request.identities.first();
+    let first = first.ok_or_else(|| field_invalid("identities", "must not be empty"))?;
+    let first = parse_identity(first, call)?;
+    let cell = service.home_cell(&first)?;
+    // A retry gets the same ID, so it can use the claims of the first attempt.
+    let seed = format!("{}\0{}", caller.label(), request.request_id);
+    let id = profile_id(cell, &seed);
+    let mut profile = Profile::new(id.clone(), service.now_ms());
+    for given in &request.identities {
+        let identity = parse_identity(given, call)?;
+        profile.add(&identity)?;
+        if given.verified {
+            profile.vouch_for(&identity);
+        }
+    }
+    let identities = profile.identities();
+    service.check_residency(&profile, &identities)?;
+    if !service.may_see(caller, &profile) {
+        let message = "the channel account's residency excludes your site";
+        return Err(permission_denied(message));
+    }
+    set_details(service, &mut profile, &details, call)?;
+    let rule = || async {
+        if service.read(&id).await?.is_some() {
+            return Err(already_exists(Profile::KIND, &id));
+        }
+        service.claim(&identities, &id).await?;
+        let customer_id = id.clone();
+        let writes = service.save(None, profile.clone())?;
+        Ok((writes, v1::CreateCustomerResponse { customer_id }))
+    };
+    let target = (cell, request.request_id.as_str());
+    let response = within_lease(service.context.store.write(call, target, rule)).await?;
+    service.settle(&id).await;
+    Ok(response)
+}
+
+async fn update(
+    service: &Service,
+    request: &v1::UpdateCustomerRequest,
+    call: &ForwardCall,
+) -> Result<v1::UpdateCustomerResponse, Refusal> {
+    let details = &Details::parse(request.details.as_ref())?;
+    let rule = |found: Stored<Profile>| async move {
+        if found.value.revision != request.revision {
+            let message = "the profile has changed since it was read; read it again";
+            return Err(refusal(ErrorReason::Conflict, message));
+        }
+        let mut profile = found.value.clone();
+        set_details(service, &mut profile, details, call)?;
+        let writes = service.save(Some(&found), profile)?;
+        Ok((writes, v1::UpdateCustomerResponse {}))
+    };
+    let target = (request.customer_id.as_str(), request.request_id.as_str());
+    service.change(call, target, rule).await
+}
+
+async fn add(
+    service: &Service,
+    request: &v1::AddIdentityRequest,
+    call: &ForwardCall,
+) -> Result<v1::AddIdentityResponse, Refusal> {
+    let given = request.identity.as_ref();
+    let given = given.ok_or_else(|| field_invalid("identity", "is required"))?;
+    let added = &[parse_identity(given, call)?];
+    let rule = |found: Stored<Profile>| async move {
+        let mut profile = found.value.clone();
+        service.check_residency(&profile, added)?;
+        profile.add(&added[0])?;
+        if given.verified {
+            profile.vouch_for(&added[0]);
+        }
+        let writes = service.save(Some(&found), profile)?;
+        service.claim(added, &found.value.id).await?;
+        Ok((writes, v1::AddIdentityResponse {}))
+    };
+    let target = (request.customer_id.as_str(), request.request_id.as_str());
+    service.change(call, target, rule).await
+}
+
+async fn remove(
+    service: &Service,
+    request: &v1::RemoveIdentityRequest,
+    call: &ForwardCall,
+) -> Result<v1::RemoveIdentityResponse, Refusal> {
+    let identity = &address_of(request.identity.as_ref())?;
+    let rule = |found: Stored<Profile>| async move {
+        let mut profile = found.value.clone();
+        service.require_supervises(principal(call)?, &profile)?;
+        let origin = &require_member(&profile, identity)?.origin;
+        if !origin.is_empty() {
+            let message = format!("the identity came with a merge; unmerge {origin} first");
+            return Err(not_allowed(message));
+        }
+        profile.members.retain(|member| !member.is(identity));
+        if profile.members.iter().all(|it| !it.origin.is_empty()) {
+            return Err(not_allowed("a profile's last identity cannot be removed"));
+        }
+        let writes = service.save(Some(&found), profile)?;
+        Ok((writes, v1::RemoveIdentityResponse {}))
+    };
+    let target = (request.customer_id.as_str(), request.request_id.as_str());
+    service.change(call, target, rule).await
+}
+
+pub(crate) fn require_member<'a>(
+    profile: &'a Profile,
+    identity: &Address,
+) -> Result<&'a crate::stored::Member, Refusal> {
+    let missing = || field_invalid("identity", "does not belong to this profile");
+    profile.member(identity).ok_or_else(missing)
+}

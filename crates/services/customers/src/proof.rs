@@ -1,0 +1,167 @@
+//! Links identities that the company has vouched for, and tells other services about proven ones.
+
+use futures::future::try_join_all;
+use proto_api::v1::{ErrorReason, Refusal};
+use service_kit::{Address, CustomerProfile, Customers, Stored};
+
+use crate::Service;
+use crate::directory::{busy, within_lease};
+use crate::model::{IDENTITIES_MAX, address, cell_of, check_count, not_allowed, profile_id};
+use crate::stored::{Details, Profile};
+
+const ATTEMPTS_MAX: usize = 3;
+
+/// The change that makes a set of identities one verified person.
+pub(crate) struct Plan {
+    /// The profile that the identities match, if any.
+    pub(crate) before: Option<Stored<Profile>>,
+    after: Profile,
+    /// The automatic profiles of the other identities.
+    absorbed: Vec<Stored<Profile>>,
+}
+
+impl Service {
+    /// Decides how to link identities, without writing. `details` replace those that they set.
+    pub(crate) async fn plan(
+        &self,
+        identities: &[Address],
+        details: &Details,
+    ) -> Result<Plan, Refusal> {
+        let first = identities.first();
+        let first = first.ok_or_else(|| not_allowed("a profile needs an identity"))?;
+        self.check_residency(&Profile::default(), identities)?;
+        let lookups = Vec::from_iter(identities.iter().map(|it| self.lookup(it)));
+        let (mut owners, mut claimed) = (Vec::<Stored<Profile>>::new(), None);
+        for (identity, found) in identities.iter().zip(try_join_all(lookups).await?) {
+            let Some(owner) = found.profile else {
+                let claim = found.pointer.map(|it| it.1.value);
+                let claim = claim.filter(|it| self.now_ms() < it.claimed_until_wall_ms);
+                claimed = claimed.or(claim.map(|it| it.profile_id));
+                continue;
+            };
+            let profile = &owner.value;
+            if !profile
+                .member(identity)
+                .is_some_and(|it| profile.is_established(it))
+            {
+                return Err(not_allowed(format!(
+                    "the identity on {} is an unverified one of {}; verify or remove it there",
+                    identity.account, profile.id
+                )));
+            }
+            if owners.iter().all(|known| known.value.id != profile.id) {
+                owners.push(owner);
+            }
+        }
+        owners.sort_by_key(|owner| is_absorbable(&owner.value));
+        let mut owners = owners.into_iter();
+        let (before, absorbed) = (owners.next(), Vec::from_iter(owners));
+        let random = self.context.env.random.uuid();
+        let mut after = match &before {
+            Some(before) => before.value.clone(),
+            None => {
+                let id = match claimed {
+                    // Continue an attempt that stopped after its claims, instead of waiting.
+                    Some(id) if self.read(&id).await?.is_none() => id,
+                    _ => profile_id(self.home_cell(first)?, &random),
+                };
+                Profile::new(id, self.now_ms())
+            }
+        };
+        for other in &absorbed {
+            if !is_absorbable(&other.value) {
+                return Err(not_allowed(format!(
+                    "the identities belong to {} and {}; merge these profiles first",
+                    after.id, other.value.id
+                )));
+            }
+            self.absorb(&mut after, &other.value)?;
+        }
+        identities.iter().try_for_each(|it| after.add(it))?;
+        self.check_residency(&after, &[])?;
+        after.prove(identities, &random);
+        after.details = Some(details.clone().or(after.details()));
+        Ok(Plan {
+            before,
+            after,
+            absorbed,
+        })
+    }
+
+    /// Links identities as in [`Self::plan`]. Returns true if that created a profile.
+    pub(crate) async fn link_proven(
+        &self,
+        identities: &[Address],
+        details: &Details,
+    ) -> Result<bool, Refusal> {
+        for _ in 0..ATTEMPTS_MAX {
+            match within_lease(self.try_link(identities, details)).await {
+                Err(refused) if is_race(&refused) => {}
+                done => return done,
+            }
+        }
+        Err(busy())
+    }
+
+    async fn try_link(&self, identities: &[Address], details: &Details) -> Result<bool, Refusal> {
+        let plan = self.plan(identities, details).await?;
+        let (before, id) = (plan.before.as_ref(), plan.after.id.as_str());
+        if before.is_some_and(|before| before.value == plan.after) {
+            return Ok(false);
+        }
+        let writes = self.save(before, plan.after.clone())?;
+        let mut added = identities.to_vec();
+        for other in &plan.absorbed {
+            added.retain(|identity| other.value.member(identity).is_none());
+            self.lock(other, id).await?;
+        }
+        self.claim(&added, id).await?;
+        self.commit(cell_of(id)?, writes).await?;
+        self.settle(id).await;
+        Ok(before.is_none())
+    }
+}
+
+/// Returns true for an automatic profile, and for one whose merge was started but did not commit.
+fn is_absorbable(profile: &Profile) -> bool {
+    profile.is_automatic() || profile.locked_until_wall_ms != 0
+}
+
+fn is_race(refused: &Refusal) -> bool {
+    matches!(
+        refused.reason(),
+        ErrorReason::Conflict | ErrorReason::AlreadyExists
+    )
+}
+
+#[async_trait::async_trait]
+impl Customers for Service {
+    async fn find(&self, identity: &Address) -> Result<Option<CustomerProfile>, Refusal> {
+        let Some(found) = self.lookup(identity).await?.profile else {
+            return Ok(None);
+        };
+        let profile = found.value;
+        let own = profile.member(identity);
+        let proven = profile.members.iter().filter(|other| {
+            !other.is(identity) && own.is_some_and(|own| own.is_proven_same(other))
+        });
+        Ok(Some(CustomerProfile {
+            id: profile.id.clone(),
+            language: profile.details().language,
+            verified: proven.map(|member| member.identity()).collect(),
+        }))
+    }
+
+    async fn link(&self, identities: &[Address]) -> Result<(), Refusal> {
+        check_count("identities", identities.len(), IDENTITIES_MAX)?;
+        let mut normal = Vec::new();
+        for given in identities {
+            let identity = address(&given.account, &given.customer)?;
+            if !normal.contains(&identity) {
+                normal.push(identity);
+            }
+        }
+        let details = Details::default();
+        self.link_proven(&normal, &details).await.map(drop)
+    }
+}

@@ -1,0 +1,207 @@
+//! Finds profiles through index keys: `w/WORD` for each word, and `t/TIME/ID` for the last change.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use proto_api::v1::Refusal;
+use proto_internal::raft::v1::ForwardCall;
+use records::limits::INDEX_KEYS_MAX;
+use requests::errors::field_invalid;
+use requests::methods::Handlers;
+use requests::{limits, normalize, validate};
+use service_kit::{Entity as _, Order, Page, Scan, group_name, principal};
+use tokio::time::timeout;
+
+use crate::stored::Profile;
+use crate::{Service, v1};
+
+const PAGE_SIZE: usize = 50;
+/// The most index keys for a name, which leaves room for the addresses.
+const NAME_KEYS_MAX: usize = 10;
+/// The length of a word in an index key. Longer queries are compared with the profile.
+const KEY_CHARS_MAX: usize = 32;
+const CELL_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
+    handlers
+        .add::<v1::SearchCustomersRequest>(|it, request, call| Box::pin(search(it, request, call)));
+}
+
+/// Returns true for the scripts whose names have no spaces: Chinese, Japanese and Korean.
+fn is_unspaced(character: char) -> bool {
+    matches!(character, '\u{3040}'..='\u{9fff}' | '\u{ac00}'..='\u{d7af}' | '\u{20000}'..='\u{3ffff}')
+}
+
+fn fold(text: &str) -> String {
+    normalize::tag(text).to_lowercase()
+}
+
+/// Returns the texts whose prefixes find a profile, most important first.
+fn words(profile: &Profile) -> Vec<String> {
+    let details = profile.details();
+    let mut words = Vec::new();
+    for word in fold(&details.name).split(' ') {
+        // A new word starts after a hyphen or an apostrophe, and at each Chinese character.
+        let mut starts_word = true;
+        for (at, character) in word.char_indices() {
+            if starts_word || is_unspaced(character) {
+                words.push(word[at..].to_owned());
+            }
+            starts_word = !character.is_alphanumeric();
+        }
+    }
+    words.truncate(NAME_KEYS_MAX);
+    let addresses = profile.members.iter().map(|member| &member.address);
+    let others = std::iter::once(&details.external_id).chain(addresses);
+    for text in others.chain(&details.tags) {
+        words.push(fold(text).trim_start_matches('+').to_owned());
+    }
+    words.retain(|word| !word.is_empty());
+    words
+}
+
+fn word_key(word: &str) -> String {
+    format!("w/{}", String::from_iter(word.chars().take(KEY_CHARS_MAX)))
+}
+
+fn time_key(profile: &Profile) -> String {
+    format!("t/{:020}/{}", profile.updated_wall_ms, profile.id)
+}
+
+pub(crate) fn index_keys(profile: &Profile) -> Vec<String> {
+    let mut keys = vec![time_key(profile)];
+    for key in words(profile).iter().map(|word| word_key(word)) {
+        if keys.len() < INDEX_KEYS_MAX && !keys.contains(&key) {
+            keys.push(key);
+        }
+    }
+    keys
+}
+
+/// Returns true if the query starts one of the profile's words, or each of its own words does.
+fn is_match(profile: &Profile, query: &str) -> bool {
+    let words = words(profile);
+    let starts = |part: &str| words.iter().any(|word| word.starts_with(part));
+    starts(query) || query.split(' ').all(starts)
+}
+
+impl Service {
+    /// Runs one scan for each cell, and adds the cells that do not respond to `missing`.
+    async fn scan_cells(
+        &self,
+        scans: Vec<(u32, Scan)>,
+        missing: &mut Vec<String>,
+    ) -> Vec<(u32, Page<Profile>)> {
+        let (mut cells, mut reads, mut pages) = (Vec::new(), Vec::new(), Vec::new());
+        for (cell, scan) in scans {
+            cells.push(cell);
+            reads.push(timeout(CELL_TIMEOUT, self.context.store.scan(cell, scan)));
+        }
+        for (cell, page) in cells.into_iter().zip(join_all(reads).await) {
+            match page {
+                Ok(Ok(page)) => pages.push((cell, page)),
+                _ => missing.push(group_name(cell)),
+            }
+        }
+        pages
+    }
+
+    /// Lists profiles by their last change. The page token is the index key of the last one.
+    async fn recent(
+        &self,
+        token: &str,
+        response: &mut v1::SearchCustomersResponse,
+    ) -> Result<Vec<Profile>, Refusal> {
+        let mut scan = Scan::prefix(Profile::KIND, Order::IndexKey, "t/");
+        (scan.reverse, scan.limit) = (true, PAGE_SIZE as u32 + 1);
+        if token.starts_with("t/") && token.len() <= limits::SHORT_BYTES_MAX {
+            token.clone_into(&mut scan.end);
+        } else if !token.is_empty() {
+            return Err(field_invalid("page_token", "is not from this search"));
+        }
+        let scans = Vec::from_iter(self.all_cells().into_iter().map(|it| (it, scan.clone())));
+        let pages = self.scan_cells(scans, &mut response.missing_cells).await;
+        let found = pages.into_iter().flat_map(|it| it.1.items);
+        let mut found = Vec::from_iter(found.map(|it| it.value));
+        found.sort_by_cached_key(|profile| std::cmp::Reverse(time_key(profile)));
+        if found.len() > PAGE_SIZE {
+            found.truncate(PAGE_SIZE);
+            response.next_page_token = found.last().map(time_key).unwrap_or_default();
+        }
+        Ok(found)
+    }
+
+    /// Finds profiles by words. The page token has the cursor of each cell with more results.
+    async fn matching(
+        &self,
+        (query, token): (&str, &str),
+        response: &mut v1::SearchCustomersResponse,
+    ) -> Result<Vec<Profile>, Refusal> {
+        let cells = self.all_cells();
+        let mut cursors: BTreeMap<u32, String> = match token {
+            "" => cells.iter().map(|cell| (*cell, String::new())).collect(),
+            token => serde_json::from_str(token)
+                .map_err(|_| field_invalid("page_token", "is not from this search"))?,
+        };
+        cursors.retain(|cell, _| cells.contains(cell));
+        let first = word_key(query.split(' ').next().unwrap_or_default());
+        let limit = (PAGE_SIZE / cursors.len().max(1)).max(1) as u32;
+        let mut scans = Vec::new();
+        for (cell, cursor) in std::mem::take(&mut cursors) {
+            let mut scan = Scan::prefix(Profile::KIND, Order::IndexKey, &first);
+            (scan.cursor, scan.limit) = (cursor, limit);
+            scans.push((cell, scan));
+        }
+        let mut found = BTreeMap::new();
+        for (cell, page) in self.scan_cells(scans, &mut response.missing_cells).await {
+            if !page.next_cursor.is_empty() {
+                cursors.insert(cell, page.next_cursor);
+            }
+            let items = page.items.into_iter().map(|it| it.value);
+            let items = items.filter(|profile| is_match(profile, query));
+            found.extend(items.map(|profile| (profile.id.clone(), profile)));
+        }
+        if !cursors.is_empty() {
+            response.next_page_token = serde_json::to_string(&cursors).unwrap_or_default();
+        }
+        Ok(found.into_values().collect())
+    }
+}
+
+async fn search(
+    service: &Service,
+    request: &v1::SearchCustomersRequest,
+    call: &ForwardCall,
+) -> Result<v1::SearchCustomersResponse, Refusal> {
+    let caller = principal(call)?;
+    validate::max_bytes("query", &request.query, limits::SHORT_BYTES_MAX)?;
+    let query = fold(&normalize::customer(&request.query));
+    let (query, token) = (query.trim_start_matches('+'), request.page_token.as_str());
+    let mut response = v1::SearchCustomersResponse::default();
+    let found = match query {
+        "" => service.recent(token, &mut response).await?,
+        query => service.matching((query, token), &mut response).await?,
+    };
+    let mut resolving = Vec::new();
+    for profile in found {
+        resolving.push(async move {
+            if profile.merged_into.is_empty() {
+                return Some(profile);
+            }
+            let current = timeout(CELL_TIMEOUT, service.resolve(&profile.id)).await;
+            let current = current.ok()?.ok()??.value;
+            // A list has the remaining profile anyway, but a search may match only the merged one.
+            (!query.is_empty() || current.id == profile.id).then_some(current)
+        });
+    }
+    for profile in join_all(resolving).await.into_iter().flatten() {
+        let customers = &mut response.customers;
+        let is_new = customers.iter().all(|it| it.customer_id != profile.id);
+        if is_new && service.may_see(caller, &profile) {
+            customers.push(profile.to_api());
+        }
+    }
+    Ok(response)
+}

@@ -1,0 +1,559 @@
+//! Tests of `CustomerService`, on in-memory stores and a fake engine.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use parking_lot::Mutex;
+use platform::memory::ManualClock;
+use prost::Message as _;
+use proto_api::rpc::{Rpc, decode_response};
+use proto_api::v1::{self as engine, ErrorReason, Principal, Refusal, Role};
+use proto_internal::raft::v1::ForwardCall;
+use requests::customer_records::{RoutingFacts, Tombstone};
+use requests::methods::{Dispatch, Handlers, MethodTable};
+use service_kit::testing::{FixedCluster, MemoryStore, context, serve_api};
+use service_kit::*;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use types::routing_config::{Residency, RoutingConfig};
+
+use crate::model::{cell_of, hash_of};
+use crate::stored::{Erasure, Pointer};
+use crate::v1::*;
+
+/// The identities of the conversations `c1-1`, `c1-2` and so on. The agent `li-wei` has them all.
+const CONVERSATIONS: [&str; 3] = ["app-us:ann", "mail-de:ann@example.com", "web-us:eve"];
+const MAIL: &str = CONVERSATIONS[1];
+
+/// Puts the German accounts in cell 2, and the others in cell 1.
+struct TwoCells(FixedCluster);
+
+impl ClusterView for TwoCells {
+    fn routing_config(&self) -> Option<Arc<RoutingConfig>> {
+        self.0.routing_config()
+    }
+    fn first_cell(&self) -> Option<u32> {
+        Some(1)
+    }
+    fn cell_for_customer(&self, account: &str, _: &str) -> Result<u32, Refusal> {
+        Ok(1 + u32::from(account.ends_with("-de")))
+    }
+    fn previous_cells(&self, _: &str) -> Vec<u32> {
+        Vec::new()
+    }
+    fn nodes(&self) -> Vec<ClusterNode> {
+        self.0.nodes()
+    }
+}
+
+/// The other services. They record the texts that were sent and the conversations that were erased.
+#[derive(Default)]
+struct Others(Mutex<Vec<String>>);
+
+#[async_trait::async_trait]
+impl Channels for Others {
+    fn info(&self, _: &str) -> Option<ChannelInfo> {
+        Some(ChannelInfo::default())
+    }
+    async fn send(&self, _: &Address, _: &str, text: &str) -> Result<(), Refusal> {
+        self.0.lock().push(text.to_owned());
+        Ok(())
+    }
+    async fn reply_at(&self, _: &str, _: &Address) -> Result<(), Refusal> {
+        Ok(())
+    }
+}
+
+#[async_trait::async_trait]
+impl PersonalData for Others {
+    async fn export(
+        &self,
+        subject: &DataSubject,
+    ) -> Result<Vec<(&'static str, serde_json::Value)>, Refusal> {
+        Ok(vec![("note", subject.conversation_ids.join(",").into())])
+    }
+    async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
+        self.0.lock().extend(subject.conversation_ids.clone());
+        Ok(())
+    }
+}
+
+fn at(text: &str) -> Address {
+    let (account, customer) = text.split_once(':').unwrap();
+    crate::model::address(account, customer).unwrap()
+}
+
+fn key(text: &str) -> Option<IdentityKey> {
+    let (account, address) = (at(text).account, at(text).customer);
+    Some(IdentityKey { account, address })
+}
+
+fn identity(text: &str, verified: bool) -> Identity {
+    Identity {
+        account: at(text).account,
+        address: at(text).customer,
+        verified,
+    }
+}
+
+fn conversations() -> impl Iterator<Item = engine::ConversationSummary> {
+    (1..)
+        .zip(CONVERSATIONS)
+        .map(|(number, text)| engine::ConversationSummary {
+            conversation_id: format!("c1-{number}"),
+            account: at(text).account,
+            customer: at(text).customer,
+            agent: "li-wei".to_owned(),
+            ..Default::default()
+        })
+}
+
+fn declare_engine(handlers: &mut Handlers<()>) {
+    fn ready<T: Send + 'static>(
+        value: T,
+    ) -> futures::future::BoxFuture<'static, Result<T, Refusal>> {
+        Box::pin(std::future::ready(Ok(value)))
+    }
+    handlers.add::<engine::GetConversationRequest>(|(), request, _| {
+        ready(engine::GetConversationResponse {
+            conversation: conversations().find(|it| it.conversation_id == request.conversation_id),
+            ..Default::default()
+        })
+    });
+    handlers.add::<engine::SupervisorServiceGetTranscriptRequest>(|(), request, _| {
+        ready(engine::SupervisorServiceGetTranscriptResponse {
+            conversation: conversations().find(|it| it.conversation_id == request.conversation_id),
+            ..Default::default()
+        })
+    });
+    handlers.add::<engine::ListConversationsRequest>(|(), _, _| ready(Default::default()));
+    handlers.add::<engine::SearchArchiveRequest>(|(), request, _| {
+        let found = conversations().filter(|it| it.customer == request.customer);
+        ready(engine::SearchArchiveResponse {
+            conversations: found.collect(),
+            ..Default::default()
+        })
+    });
+}
+
+struct Fixture {
+    context: ServiceContext,
+    clock: ManualClock,
+    memory: Arc<MemoryStore>,
+    methods: MethodTable,
+    others: Arc<Others>,
+    _running: (Arc<dyn Dispatcher>, Arc<Runner>),
+}
+
+impl Fixture {
+    fn new() -> Self {
+        let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+        env.clock = Arc::new(clock.clone());
+        let (mut context, memory) = context(env, config::Config::default());
+        let mut routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+        let china = routing
+            .channel_accounts
+            .get_mut(&"web-cn".parse::<types::ids::AccountId>().unwrap())
+            .unwrap();
+        china.residency = Residency::restricted_to([china.site.clone()].into());
+        context.cluster = Arc::new(TwoCells(FixedCluster(Some(Arc::new(routing)))));
+        let others = Arc::new(Others::default());
+        context
+            .links
+            .channels
+            .set(&(others.clone() as Arc<dyn Channels>));
+        let data = Arc::downgrade(&(others.clone() as Arc<dyn PersonalData>));
+        context.links.personal_data.lock().push(data);
+        let mut registry = Registry::default();
+        crate::register(&context, &mut registry);
+        let engine = serve_api(&context, Handlers::new(&[declare_engine]), ());
+        let runner = Runner::start(&context, registry.workers, registry.timers);
+        Self {
+            context,
+            clock,
+            memory,
+            methods: registry.methods,
+            others,
+            _running: (engine, runner),
+        }
+    }
+
+    fn id(&self) -> String {
+        self.context.env.random.uuid()
+    }
+
+    async fn call_as<R: Rpc>(&self, role: Role, request: R) -> Result<R::Response, Refusal> {
+        let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
+            panic!("services run on the edge");
+        };
+        let caller = Principal {
+            role: role.into(),
+            name: "li-wei".to_owned(),
+            agent: "li-wei".to_owned(),
+            ..Principal::default()
+        };
+        let call = ForwardCall {
+            principal: Some(Box::new(caller)),
+            ..ForwardCall::new(&request)
+        };
+        decode_response(handlers.call(&call).await)
+    }
+
+    async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, Refusal> {
+        self.call_as(Role::Admin, request).await
+    }
+
+    /// Returns the profile of an identity or of a conversation.
+    async fn get(&self, text: &str) -> Result<Customer, Refusal> {
+        let mut request = GetCustomerRequest::default();
+        match text.contains(':') {
+            true => request.identity = key(text),
+            false => request.conversation_id = text.to_owned(),
+        }
+        Ok(self.call(request).await?.customer.unwrap())
+    }
+
+    async fn id_of(&self, text: &str) -> String {
+        self.get(text).await.unwrap().customer_id
+    }
+
+    async fn add(&self, role: Role, id: &str, identity: Identity) -> Result<(), ErrorReason> {
+        let request = AddIdentityRequest {
+            request_id: self.id(),
+            customer_id: id.to_owned(),
+            identity: Some(identity),
+        };
+        let added = self.call_as(role, request).await;
+        added.map(drop).map_err(|refused| refused.reason())
+    }
+
+    async fn merge(&self, id: &str, other: &str) -> Result<MergeCustomersResponse, Refusal> {
+        let request = MergeCustomersRequest {
+            request_id: self.id(),
+            customer_id: id.to_owned(),
+            merged_customer_id: other.to_owned(),
+        };
+        self.call(request).await
+    }
+
+    async fn import(&self, csv: &str) -> ImportCustomersResponse {
+        let request = ImportCustomersRequest {
+            request_id: self.id(),
+            csv: csv.to_owned(),
+            dry_run: false,
+        };
+        self.call(request).await.unwrap()
+    }
+
+    async fn proven(&self, text: &str) -> Vec<Address> {
+        let customers = self.context.links.customers.get().unwrap();
+        customers.find(&at(text)).await.unwrap().unwrap().verified
+    }
+
+    /// Returns the level that the leader of the identity's cell would read.
+    async fn level(&self, text: &str) -> Option<String> {
+        let (cell, id) = (1 + u32::from(text.contains("-de:")), hash_of(&at(text)));
+        let found = self
+            .context
+            .store
+            .get::<Pointer>(cell, &id)
+            .await
+            .unwrap()?;
+        Some(
+            RoutingFacts::decode(&*found.value.encode_to_vec())
+                .unwrap()
+                .level,
+        )
+    }
+
+    /// Waits until a cell's store has changed.
+    async fn changed(&self, cell: u32) {
+        let mut revisions = self.context.store.replica(cell).unwrap().revisions();
+        let changed = tokio::time::timeout(Duration::from_secs(30), revisions.changed());
+        changed.await.unwrap().unwrap();
+    }
+}
+
+const ANN: &str =
+    "name,level,identity.app-us,identity.mail-de\n王小明 Ann,gold,ann,Ann@Example.com\n";
+
+#[tokio::test(start_paused = true)]
+async fn first_contact_on_an_asynchronous_channel_creates_one_profile() {
+    let it = Fixture::new();
+    let opened = Event {
+        kind: "conversation.opened".to_owned(),
+        subject: "c1-2".to_owned(),
+        data: vec![("asynchronous".to_owned(), "true".to_owned())],
+        ..Event::default()
+    };
+    it.memory.groups[1].append_event(opened, it.context.env.clock.now_ms());
+    while it.get(MAIL).await.is_err() {
+        it.changed(2).await;
+    }
+    assert_eq!(it.id_of("c1-2").await, it.id_of(MAIL).await);
+    assert_eq!(cell_of(&it.id_of(MAIL).await), Ok(2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn import_joins_automatic_profiles_and_can_be_repeated() {
+    let it = Fixture::new();
+    assert_ne!(it.id_of("c1-1").await, it.id_of("c1-2").await);
+    assert_eq!(it.import(ANN).await.updated, 1);
+    let before = it.get(MAIL).await.unwrap();
+    assert_eq!(it.proven(MAIL).await, [at("app-us:ann")]);
+    assert_eq!(it.level(MAIL).await.unwrap(), "gold");
+    it.import(ANN).await;
+    assert_eq!(it.get("c1-1").await.unwrap(), before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_invalid_row_imports_nothing() {
+    let it = Fixture::new();
+    let header = "time_zone,identity.web-us,identity.web-cn\r\n,ok,\r\n";
+    for row in ["Mars/Base,b,", ",ok,", ",b,c", ",,", "b"] {
+        let errors = it.import(&format!("{header}{row}\r\n")).await.errors;
+        assert_eq!(
+            Vec::from_iter(errors.iter().map(|it| it.line)),
+            [3],
+            "{row}"
+        );
+    }
+    assert!(it.get("web-us:ok").await.is_err());
+}
+
+#[test]
+fn batches_remember_the_lines_of_their_rows() {
+    let csv = "identity.a,field.note\n1,\"two\nlines\"\n2,\n3,\n";
+    let batches = crate::split_import(csv, 2).unwrap();
+    assert_eq!(batches[0].lines, [(2, 2), (4, 4)].into());
+    assert_eq!(batches[1].lines, [(2, 5)].into());
+}
+
+#[tokio::test(start_paused = true)]
+async fn identity_that_an_agent_adds_gains_nothing() {
+    let it = Fixture::new();
+    it.import(ANN).await;
+    let id = it.id_of(MAIL).await;
+    let eve = |verified| identity("web-us:eve", verified);
+    let refused = it.add(Role::Agent, &id, eve(true)).await;
+    assert_eq!(refused, Err(ErrorReason::PermissionDenied));
+    it.add(Role::Agent, &id, eve(false)).await.unwrap();
+    assert_eq!(it.proven("web-us:eve").await, []);
+    assert_eq!(it.proven(MAIL).await, [at("app-us:ann")]);
+    assert_eq!(it.level("web-us:eve").await.unwrap(), "");
+    for (current, is_allowed) in [("c1-3", false), ("c1-1", true)] {
+        let read = GetCustomerTranscriptRequest {
+            customer_id: id.clone(),
+            conversation_id: "c1-2".to_owned(),
+            current_conversation_id: current.to_owned(),
+            after_sequence: 0,
+        };
+        assert_eq!(it.call_as(Role::Agent, read).await.is_ok(), is_allowed);
+    }
+    let errors = it.import("name,identity.web-us\nEve,eve\n").await.errors;
+    assert_eq!(errors.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn identity_has_one_profile_and_one_residency() {
+    let it = Fixture::new();
+    let (ann, eve) = (it.id_of("c1-2").await, it.id_of("c1-3").await);
+    let taken = it.add(Role::Admin, &eve, identity(MAIL, true)).await;
+    assert_eq!(taken, Err(ErrorReason::AlreadyExists));
+    let abroad = it.add(Role::Admin, &ann, identity("web-cn:a", true)).await;
+    assert_eq!(abroad, Err(ErrorReason::NotAllowed));
+}
+
+#[tokio::test(start_paused = true)]
+async fn merge_proves_nothing_and_unmerge_restores_both_profiles() {
+    let it = Fixture::new();
+    it.import(ANN).await;
+    let (ann, eve) = (it.id_of(MAIL).await, it.get("c1-3").await.unwrap());
+    it.merge(&ann, &eve.customer_id).await.unwrap();
+    assert_eq!(it.id_of("c1-3").await, ann);
+    assert_eq!(it.proven("web-us:eve").await, []);
+    assert_eq!(it.level("web-us:eve").await.unwrap(), "gold");
+    assert!(it.merge(&eve.customer_id, &ann).await.is_err());
+    let unmerge = UnmergeCustomerRequest {
+        request_id: it.id(),
+        merged_customer_id: eve.customer_id.clone(),
+    };
+    for _ in 0..2 {
+        it.call(unmerge.clone()).await.unwrap();
+    }
+    assert_eq!(it.get("c1-3").await.unwrap(), eve);
+    assert_eq!(it.level("web-us:eve").await.unwrap(), "");
+    assert_eq!(it.get(MAIL).await.unwrap().identities.len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn level_reaches_a_cell_that_was_down() {
+    let it = Fixture::new();
+    it.import(ANN).await;
+    let update = UpdateCustomerRequest {
+        request_id: it.id(),
+        customer_id: it.id_of(MAIL).await,
+        details: None,
+        revision: 1,
+    };
+    assert!(it.call_as(Role::Agent, update.clone()).await.is_err());
+    it.memory.groups[2].set_quorum(false);
+    it.call(update).await.unwrap();
+    it.memory.groups[2].set_quorum(true);
+    it.clock.advance_ms(5_000);
+    while it.level(MAIL).await.unwrap() == "gold" {
+        it.changed(2).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn code_verifies_within_five_attempts_and_never_by_email() {
+    for (conversation, guesses, is_proven) in
+        [("c1-1", 4, true), ("c1-1", 5, false), ("c1-2", 0, false)]
+    {
+        let it = Fixture::new();
+        let customer_id = it.id_of(conversation).await;
+        let phone = "phone-us:+15550100199";
+        let added = it.add(Role::Agent, &customer_id, identity(phone, false));
+        added.await.unwrap();
+        let send = SendVerificationCodeRequest {
+            request_id: it.id(),
+            customer_id: customer_id.clone(),
+            identity: key(phone),
+        };
+        it.call(send).await.unwrap();
+        let digits = it.others.0.lock()[0].replace(|it: char| !it.is_ascii_digit(), "");
+        for code in std::iter::repeat_n("wrong", guesses).chain([digits.as_str()]) {
+            let confirm = ConfirmVerificationCodeRequest {
+                request_id: it.id(),
+                customer_id: customer_id.clone(),
+                identity: key(phone),
+                code: code.to_owned(),
+                conversation_id: conversation.to_owned(),
+            };
+            assert_eq!(it.call(confirm).await.is_ok(), is_proven && code == digits);
+        }
+        assert_eq!(it.proven(phone).await.len(), usize::from(is_proven));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn search_finds_prefixes_and_chinese_names_and_pages_through_all_cells() {
+    let it = Fixture::new();
+    it.import(ANN).await;
+    for (query, count) in [("小明", 1), ("AN 王", 1), ("ann@ex", 1), ("ann bob", 0)] {
+        let (query, page_token) = (query.to_owned(), String::new());
+        let found = it.call(SearchCustomersRequest { query, page_token }).await;
+        assert_eq!(found.unwrap().customers.len(), count);
+    }
+    let rows = Vec::from_iter((0..30).map(|n| format!("x{n},\n,x{n}\n"))).concat();
+    it.import(&format!("identity.web-us,identity.web-de\n{rows}"))
+        .await;
+    for (query, count) in [("", 61), ("x", 60)] {
+        let (query, page_token) = (query.to_owned(), String::new());
+        let mut request = SearchCustomersRequest { query, page_token };
+        let first = it.call(request.clone()).await.unwrap();
+        request.page_token = first.next_page_token;
+        let second = it.call(request).await.unwrap();
+        assert_eq!(first.customers.len() + second.customers.len(), count);
+        assert_eq!(second.next_page_token, "");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn erasure_can_be_repeated_after_a_cell_failed() {
+    let it = Fixture::new();
+    it.import(ANN).await;
+    let customer_id = it.id_of(MAIL).await;
+    it.merge(&customer_id, &it.id_of("c1-3").await)
+        .await
+        .unwrap();
+    let export = ExportCustomerRequest {
+        customer_id: customer_id.clone(),
+        page_token: String::new(),
+    };
+    assert!(it.call(export).await.unwrap().records_json.contains("c1-3"));
+    let erase = EraseCustomerRequest {
+        request_id: it.id(),
+        customer_id,
+        reason: "request 7".to_owned(),
+    };
+    it.memory.groups[2].set_quorum(false);
+    assert!(it.call(erase.clone()).await.is_err());
+    it.memory.groups[2].set_quorum(true);
+    for _ in 0..2 {
+        assert_eq!(it.call(erase.clone()).await.unwrap().identities, 3);
+    }
+    for (number, text) in (1..).zip(CONVERSATIONS) {
+        assert!(it.others.0.lock().contains(&format!("c1-{number}")));
+        assert!(it.get(text).await.is_err() && it.level(text).await.is_none());
+        let id = hash_of(&at(text));
+        let tombstone = it.context.store.get::<Erasure>(1, &id).await.unwrap();
+        let tombstone = tombstone.unwrap().value.encode_to_vec();
+        assert!(Tombstone::decode(&*tombstone).unwrap().erased_wall_ms > 0);
+    }
+    let listed = it.call(SearchCustomersRequest::default()).await.unwrap();
+    assert_eq!(listed.customers, []);
+}
+
+#[tokio::test]
+#[allow(clippy::disallowed_types, reason = "the HTTP client uses real sockets")]
+async fn crm_call_is_signed_and_has_a_deadline() {
+    let it = Fixture::new();
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let secret = format!("whsec_{}", STANDARD.encode([7; 32]));
+    let mut writes = Transaction::default();
+    writes.put(&it.context.vault.seal("secret/crm", secret.as_bytes()));
+    it.context.store.commit(0, writes).await.unwrap();
+    let endpoint = CrmEndpoint {
+        url: format!("http://{}/", listener.local_addr().unwrap()),
+        secret_name: "crm".to_owned(),
+        timeout_ms: 5_000,
+        accounts: Vec::new(),
+    };
+    let settings = SetCrmSettingsRequest {
+        request_id: it.id(),
+        endpoints: vec![endpoint],
+        revision: 0,
+    };
+    it.call(settings).await.unwrap();
+    it.import("identity.web-us,identity.web-cn\nann,\n,li\n")
+        .await;
+    let customer_id = it.id_of("web-cn:li").await;
+    let restricted = it.call(GetCrmRecordsRequest { customer_id }).await;
+    assert!(!restricted.unwrap().configured);
+
+    let serve = async {
+        let (mut stream, mut request) = (listener.accept().await.unwrap().0, String::new());
+        while !request.ends_with('}') || request.matches('{').count() > request.matches('}').count()
+        {
+            request.push(stream.read_u8().await.unwrap().into());
+        }
+        let body = r#"{"orders": [{"id": 17, "url": "javascript:alert(1)"}], "returns": 3}"#;
+        let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n", body.len());
+        let response = format!("{head}connection: close\r\n\r\n{body}");
+        stream.write_all(response.as_bytes()).await.unwrap();
+        request
+    };
+    let customer_id = it.id_of("web-us:ann").await;
+    let read = GetCrmRecordsRequest { customer_id };
+    let (found, request) = tokio::join!(it.call(read.clone()), serve);
+    let order = found.unwrap().orders.remove(0);
+    assert_eq!((order.id.as_str(), order.url.as_str()), ("17", ""));
+    let header = |name| {
+        request
+            .lines()
+            .find_map(|line| line.strip_prefix(name))
+            .unwrap()
+    };
+    let (id, time) = (header("webhook-id: "), header("webhook-timestamp: "));
+    let signed = format!("{id}.{time}.{}", request.lines().last().unwrap());
+    let key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, &[7; 32]);
+    let tag = STANDARD.decode(header("webhook-signature: v1,")).unwrap();
+    ring::hmac::verify(&key, signed.as_bytes(), &tag).unwrap();
+
+    tokio::time::pause();
+    let unanswered = it.call(read).await.unwrap();
+    assert!(unanswered.configured && !unanswered.error.is_empty());
+}

@@ -1,0 +1,90 @@
+//! Exports and erases the annotations, mentions and consultations of a customer's conversations.
+
+use std::collections::BTreeMap;
+
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use proto_api::v1::Refusal;
+use requests::conversation_grant_id;
+use serde_json::{Value, json};
+use service_kit::{DataSubject, Entity as _, Order, PersonalData, Scan, Store, Transaction};
+
+use crate::access::locate;
+use crate::stored::{Annotations, Grant};
+
+const CONCURRENT_READS: usize = 32;
+
+/// The desk's records about customers.
+pub(crate) struct DeskData(pub(crate) Store);
+
+/// The records of one conversation.
+struct Found {
+    cell: u32,
+    annotations: Option<Annotations>,
+    grants: Vec<Grant>,
+}
+
+impl DeskData {
+    async fn read_one(&self, conversation_id: &str) -> Result<Found, Refusal> {
+        let (cell, id) = locate(conversation_id)?;
+        let annotations = self.0.get::<Annotations>(cell, &id).await?;
+        let scan = Scan::prefix(Grant::KIND, Order::Id, &conversation_grant_id(&id, ""));
+        let grants = self.0.scan::<Grant>(cell, scan).await?.items;
+        Ok(Found {
+            cell,
+            annotations: annotations.map(|found| found.value),
+            grants: grants.into_iter().map(|found| found.value).collect(),
+        })
+    }
+
+    async fn read(&self, subject: &DataSubject) -> Result<Vec<Found>, Refusal> {
+        let mut reads = Vec::new();
+        for id in &subject.conversation_ids {
+            reads.push(self.read_one(id));
+        }
+        let reads = stream::iter(reads).buffered(CONCURRENT_READS);
+        reads.try_collect().await
+    }
+}
+
+#[async_trait::async_trait]
+impl PersonalData for DeskData {
+    async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
+        let mut exported = Vec::new();
+        for found in self.read(subject).await? {
+            if let Some(it) = found.annotations {
+                let value = json!({
+                    "conversationId": it.conversation_id, "tags": it.tags,
+                    "disposition": it.disposition, "summary": it.summary,
+                });
+                exported.push((Annotations::KIND, value));
+            }
+            for grant in found.grants {
+                let value = json!({
+                    "conversationId": grant.conversation_id,
+                    "mention": grant.mention.map(|it| it.text),
+                    "consultation": grant.consultation.map(|it| it.text),
+                });
+                exported.push((Grant::KIND, value));
+            }
+        }
+        Ok(exported)
+    }
+
+    async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
+        let mut by_cell: BTreeMap<u32, Transaction> = BTreeMap::new();
+        for found in self.read(subject).await? {
+            let writes = by_cell.entry(found.cell).or_default();
+            if let Some(annotations) = &found.annotations {
+                writes.delete::<Annotations>(&annotations.id());
+            }
+            for grant in &found.grants {
+                writes.delete::<Grant>(&grant.id());
+            }
+        }
+        by_cell.retain(|_, writes| !writes.is_empty());
+        for (cell, writes) in by_cell {
+            self.0.commit(cell, writes).await?;
+        }
+        Ok(())
+    }
+}
