@@ -1,8 +1,9 @@
-// The lists from which the agent chooses: not-ready reasons, dispositions and canned replies.
+// The lists from which the agent chooses: not-ready reasons, dispositions, canned replies and channel accounts.
 
 import { connection } from "../lib/connection.js";
 import { stripBidiControls } from "../lib/i18n.js";
 import { signal } from "../lib/preact.js";
+import { refreshAccounts } from "./channels.js";
 import { t } from "./messages.js";
 
 /** The default codes, which the desk translates. */
@@ -18,6 +19,7 @@ export async function refreshCatalog() {
   await Promise.allSettled([
     connection.call("DeskService/GetDeskSettings", {}).then((response) => (settings.value = response.settings)),
     connection.call("DeskService/ListCannedReplies", {}).then((response) => (cannedReplies.value = response.replies)),
+    refreshAccounts(),
   ]);
 }
 
