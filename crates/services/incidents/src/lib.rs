@@ -1,6 +1,44 @@
-//! Replace this with the crate's overview.
+//! Incidents: notices to customers, scripts for agents, playbooks and follow-ups.
+//!
+//! | Module | Contents | Runs on |
+//! | --- | --- | --- |
+//! | `model`, `edit` | The incident record and its state changes. | |
+//! | `handlers`, `playbooks`, `review` | The RPCs for staff. | any node |
+//! | `notices` | What customers see, from the local replica. | every node |
+//! | `automatic` | Incidents for channels and sites that are down. | the control leader |
+//! | `progress`, `overrides` | Schedules, retention and the steps of playbooks. | the control leader |
+//! | `affected`, `follow_up` | The affected customers and the message to them. | their cells |
+//!
+//! Invariant: a change to an incident records its outstanding work in the same transaction, and a
+//! timer does that work. A new leader therefore completes it.
+//!
+//! Invariant: the control group holds nothing about a customer.
 
-use service_kit::{Registry, ServiceContext};
+mod access;
+mod affected;
+mod automatic;
+mod edit;
+mod follow_up;
+mod handlers;
+mod model;
+mod notices;
+mod overrides;
+mod playbooks;
+mod progress;
+mod review;
+#[cfg(test)]
+mod service_test;
+mod texts;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto_api::v1::Refusal;
+use requests::errors::quorum_lost;
+use requests::methods::Handlers;
+use service_kit::{
+    CONTROL_GROUP, Incidents, PersonalData, Registry, ServiceContext, StaffDirectory,
+};
 
 /// The service's public API.
 #[allow(missing_docs, clippy::all, reason = "generated code")]
@@ -8,16 +46,107 @@ pub mod v1 {
     include!(concat!(env!("OUT_DIR"), "/antiphon.incidents.v1.rs"));
 }
 
+/// The stored messages, nested as their package is, because they refer to those of the API.
 #[allow(clippy::all, reason = "generated code")]
-mod stored {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.incidents.store.v1.rs"));
+mod store {
+    pub mod v1 {
+        include!(concat!(env!("OUT_DIR"), "/antiphon.incidents.store.v1.rs"));
+    }
+}
+
+use store::v1 as stored;
+
+const DAY_MS: u64 = 86_400_000;
+/// How long a call waits for a group's leader before it continues without that leader.
+const LEADER_WAIT: Duration = Duration::from_secs(2);
+/// The name under which the service itself acts.
+const SYSTEM: &str = "system";
+
+/// The service's state on one node.
+struct Service {
+    context: ServiceContext,
+    staff: Arc<dyn StaffDirectory>,
+    board: notices::Board,
 }
 
 /// Adds the service to a node.
-pub fn register(
-    _context: &ServiceContext,
-    registry: &mut Registry,
-    _staff: std::sync::Arc<dyn service_kit::StaffDirectory>,
-) {
+pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dyn StaffDirectory>) {
+    let service = Arc::new(Service {
+        context: context.clone(),
+        staff,
+        board: notices::Board::default(),
+    });
+    let links = &context.links;
+    let (link, data): (Arc<dyn Incidents>, Arc<dyn PersonalData>) =
+        (service.clone(), service.clone());
+    links.incidents.set(&link);
+    links.personal_data.lock().push(Arc::downgrade(&data));
+
+    registry.workers.push(Arc::new(Feed(service.clone())));
+    let timers = &mut registry.timers;
+    timers.push(Arc::new(automatic::OutageTimer(service.clone())));
+    timers.push(Arc::new(progress::IncidentTimer(service.clone())));
+    timers.push(Arc::new(affected::SightingTimer(service.clone())));
+    timers.push(Arc::new(follow_up::MailingTimer(service.clone())));
+    timers.push(Arc::new(follow_up::SendTimer(service.clone())));
+
+    let (watcher, stop) = (service.clone(), context.stop.clone());
+    let task = async move {
+        let both = futures::future::join(
+            notices::publish_changes(&watcher),
+            automatic::watch_sites(&watcher),
+        );
+        stop.run_until_cancelled(both).await;
+    };
+    context.env.edge.spawn("incidents", task).detach();
+
+    let handlers = Handlers::new(&[
+        handlers::declare,
+        playbooks::declare,
+        notices::declare,
+        review::declare,
+    ]);
     registry.methods.add_schema(&v1::SCHEMA);
+    registry.methods.add_local(handlers, service);
+}
+
+impl Service {
+    fn now_ms(&self) -> u64 {
+        self.context.env.clock.now_ms()
+    }
+
+    fn cells(&self) -> Vec<u32> {
+        let mut groups = self.context.store.groups();
+        groups.retain(|group| *group != CONTROL_GROUP);
+        groups
+    }
+}
+
+/// Fails with `QUORUM_LOST` if a call to a group's leader takes longer than [`LEADER_WAIT`].
+async fn promptly<T>(call: impl Future<Output = Result<T, Refusal>>) -> Result<T, Refusal> {
+    let result = tokio::time::timeout(LEADER_WAIT, call).await;
+    result.unwrap_or_else(|_| Err(quorum_lost()))
+}
+
+/// Reads channel health from the control group's feed, and conversations from the cells' feeds.
+struct Feed(Arc<Service>);
+
+impl service_kit::Worker for Feed {
+    fn name(&self) -> &'static str {
+        "incidents"
+    }
+
+    fn handle(
+        &self,
+        group: u32,
+        records: &service_kit::Snapshot,
+        entry: &service_kit::FeedEvent,
+        writes: &mut service_kit::Transaction,
+    ) -> Result<(), Refusal> {
+        if group == CONTROL_GROUP {
+            automatic::handle_event(&entry.event, writes);
+            return Ok(());
+        }
+        affected::handle_event(&self.0, records, entry, writes)
+    }
 }

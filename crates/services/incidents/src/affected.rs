@@ -1,0 +1,332 @@
+//! Collects the customers that an incident affects, and posts its notice to those who wait on an
+//! external channel.
+//!
+//! A sweep of the open conversations finds those that were there first. The cells' feeds report the
+//! later ones. Events name no customer, so the worker leaves a [`Sighting`] for a timer to look up.
+
+use std::sync::Arc;
+
+use futures::StreamExt as _;
+use proto_api::v1::{
+    ConversationState, ConversationSummary, ErrorReason, GetConversationRequest,
+    ListConversationsRequest, PostNoticeRequest, Refusal,
+};
+use records::Record;
+use requests::errors::{outcome_unknown, quorum_lost};
+use requests::validate;
+use serde_json::{Value, json};
+use service_kit::{
+    Address, DataSubject, Entity, FeedEvent, PersonalData, Scan, Snapshot, Stored, Timer,
+    Transaction,
+};
+
+use crate::notices::{self, Shown};
+use crate::stored::{Affected, IncidentRecord, Sighting, Sweep};
+use crate::{DAY_MS, Service, model, promptly, texts};
+
+/// How long an affected customer is kept, in milliseconds.
+pub(crate) const RETENTION_MS: u64 = 90 * DAY_MS;
+/// The number of affected customers in a cell, of all incidents, at which the feed adds no more.
+const RECORDS_MAX: u64 = 500_000;
+/// The number of conversations that one round of a sweep reads.
+const SWEEP_PAGE_SIZE: u32 = 500;
+const SWEEP_CONCURRENCY: usize = 16;
+/// How long a move waits for its channel's incident to open, in milliseconds.
+const MOVE_DELAY_MS: u64 = 3_000;
+
+/// Returns the index key of an identity. The length keeps account and customer apart.
+pub(crate) fn identity_key(account: &str, customer: &str) -> String {
+    format!("{}:{account}/{customer}", account.len())
+}
+
+impl Entity for Affected {
+    const KIND: &'static str = "affected_customer";
+
+    fn id(&self) -> String {
+        let identity = identity_key(&self.account, &self.customer);
+        format!("{}/{identity}", model::record_id(self.incident))
+    }
+
+    fn index_keys(&self) -> Vec<String> {
+        vec![identity_key(&self.account, &self.customer)]
+    }
+
+    fn unique_keys(&self) -> Vec<String> {
+        let key = || format!("person/{}/{}", self.incident, self.person);
+        (!self.person.is_empty()).then(key).into_iter().collect()
+    }
+
+    fn due_at_ms(&self) -> u64 {
+        self.send_wall_ms
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        self.wall_ms + RETENTION_MS
+    }
+}
+
+impl Entity for Sighting {
+    const KIND: &'static str = "incident_sighting";
+    // A full store must not block the worker's cursor.
+    const RESERVED: bool = true;
+
+    fn id(&self) -> String {
+        self.conversation_id.clone()
+    }
+
+    fn due_at_ms(&self) -> u64 {
+        self.wall_ms + if self.moved { MOVE_DELAY_MS } else { 1 }
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        self.wall_ms + DAY_MS
+    }
+}
+
+/// Leaves a sighting for an event of a cell's feed that concerns an open incident.
+pub(crate) fn handle_event(
+    service: &Service,
+    records: &Snapshot,
+    entry: &FeedEvent,
+    writes: &mut Transaction,
+) -> Result<(), Refusal> {
+    let event = &entry.event;
+    let (abandoned, moved) = match event.kind.as_str() {
+        "conversation.opened" | "conversation.transferred" => (false, false),
+        "conversation.abandoned" => (true, false),
+        "conversation.channel_changed" => (false, true),
+        _ => return Ok(()),
+    };
+    let fact = |name: &str| event.data.iter().find(|it| it.0 == name).map(|it| &*it.1);
+    let account = fact("account").unwrap_or_default();
+    let queue = fact("toQueue").or(fact("queue")).unwrap_or_default();
+    let view = service.board.view();
+    let is_relevant = moved || view.covering(account, queue).next().is_some();
+    if !is_relevant
+        || fact("synthetic").is_some()
+        || records.0.usage_of(Affected::KIND).records >= RECORDS_MAX
+    {
+        return Ok(());
+    }
+    let earlier = writes.latest::<Sighting>(records, &event.subject)?;
+    let earlier = earlier.unwrap_or_default();
+    writes.overwrite(&Sighting {
+        conversation_id: event.subject.clone(),
+        wall_ms: entry.wall_ms,
+        abandoned: abandoned || earlier.abandoned,
+        moved: moved || earlier.moved,
+    });
+    Ok(())
+}
+
+pub(crate) struct SightingTimer(pub(crate) Arc<Service>);
+
+#[async_trait::async_trait]
+impl Timer for SightingTimer {
+    fn kind(&self) -> &'static str {
+        Sighting::KIND
+    }
+
+    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
+        let (service, due) = (&*self.0, Stored::<Sighting>::decode(due)?);
+        let (view, seen) = (service.board.view(), &due.value);
+        let was_open = |shown: &&Shown| {
+            let lifetime = shown.record.opened_wall_ms..=shown.record.resolved_wall_ms;
+            shown.record.is_open() || lifetime.contains(&seen.wall_ms)
+        };
+        let incidents: Vec<_> = view.incidents.iter().filter(was_open).collect();
+        if !incidents.is_empty()
+            && let Some(found) = conversation(service, &seen.conversation_id).await?
+        {
+            for shown in incidents {
+                record(service, shown, &found, seen).await?;
+            }
+        }
+        let mut writes = Transaction::default();
+        (writes.require_unchanged(&due)).delete::<Sighting>(&seen.conversation_id);
+        service.context.store.commit(group, writes).await.map(drop)
+    }
+}
+
+async fn conversation(service: &Service, id: &str) -> Result<Option<ConversationSummary>, Refusal> {
+    let request = GetConversationRequest {
+        conversation_id: id.to_owned(),
+    };
+    match service.context.api.call_as_system(&request).await {
+        Ok(found) => Ok(found.conversation),
+        Err(refused) if is_transient(&refused) => Err(refused),
+        Err(_) => Ok(None),
+    }
+}
+
+/// Returns true if the same call may succeed later.
+pub(crate) fn is_transient(refused: &Refusal) -> bool {
+    refused.retry_after_ms > 0
+        || matches!(
+            refused.reason(),
+            ErrorReason::OutcomeUnknown | ErrorReason::QuorumLost | ErrorReason::NodeUnreachable
+        )
+}
+
+/// Records the customers of the sweep's next page, and returns what remains of the sweep. The page
+/// token is empty if the sweep has to start again.
+pub(crate) async fn sweep(
+    service: &Service,
+    incident: &IncidentRecord,
+) -> Result<Option<Sweep>, Refusal> {
+    let Some(mut sweep) = incident.sweep.clone() else {
+        return Ok(None);
+    };
+    let request = ListConversationsRequest {
+        page_size: SWEEP_PAGE_SIZE,
+        page_token: sweep.page_token.clone(),
+        ..ListConversationsRequest::default()
+    };
+    let api = &service.context.api;
+    let page = match api.call_as_system_with_deadline(&request, 3_000).await {
+        Ok(page) => page,
+        Err(refused) if is_transient(&refused) => return Err(refused),
+        // The token is no longer valid, for example because a cell was abandoned.
+        Err(_) => proto_api::v1::ListConversationsResponse {
+            missing_cells: vec![String::new()],
+            ..Default::default()
+        },
+    };
+    let (shown, seen) = (
+        notices::show(service, incident.clone()),
+        Sighting::default(),
+    );
+    let calls = page.conversations.iter();
+    let calls =
+        calls.filter(|it| incident.is_open() || it.opened_wall_ms <= incident.resolved_wall_ms);
+    let calls: Vec<_> = calls.map(|it| record(service, &shown, it, &seen)).collect();
+    let results = futures::stream::iter(calls).buffered(SWEEP_CONCURRENCY);
+    let results: Vec<_> = results.collect().await;
+    sweep.is_incomplete |= !page.missing_cells.is_empty()
+        || results
+            .iter()
+            .any(|it| it.as_ref().is_err_and(is_transient));
+    sweep.page_token = page.next_page_token;
+    if !sweep.page_token.is_empty() {
+        return Ok(Some(sweep));
+    }
+    let must_repeat = std::mem::take(&mut sweep.is_incomplete) && incident.is_open();
+    Ok(must_repeat.then_some(sweep))
+}
+
+/// Records a conversation's customer if it is in scope, and posts the notice once.
+async fn record(
+    service: &Service,
+    shown: &Shown,
+    found: &ConversationSummary,
+    seen: &Sighting,
+) -> Result<(), Refusal> {
+    let config = service.context.cluster.routing_config();
+    if found.synthetic || !(shown.record).covers(config.as_deref(), &found.account, &found.queue) {
+        return Ok(());
+    }
+    let store = &service.context.store;
+    let cell = validate::conversation(&found.conversation_id)?.cell.0;
+    let new = Affected {
+        incident: shown.record.number,
+        account: found.account.clone(),
+        customer: found.customer.clone(),
+        display_name: found.customer_display_name.clone(),
+        language: found.language.clone(),
+        conversation_id: found.conversation_id.clone(),
+        wall_ms: service.now_ms(),
+        ..Affected::default()
+    };
+    let before = promptly(store.get::<Affected>(cell, &new.id())).await?;
+    let mut after = before.as_ref().map_or(new, |it| it.value.clone());
+    after.abandoned |= seen.abandoned;
+    after.moved |= seen.moved;
+    after.is_notified = after.is_notified || post_notice(service, shown, found).await?;
+    if before.as_ref().is_some_and(|it| it.value == after) {
+        return Ok(());
+    }
+    let mut writes = Transaction::default();
+    writes.create_or_update(before.as_ref(), &after);
+    let committed = promptly(store.commit(cell, writes)).await?;
+    committed.map(drop).ok_or_else(outcome_unknown)
+}
+
+/// Posts the notice if the customer waits on an external channel that works. Returns true if so.
+async fn post_notice(
+    service: &Service,
+    shown: &Shown,
+    found: &ConversationSummary,
+) -> Result<bool, Refusal> {
+    let language = texts::language_index(&found.language);
+    let (record, state) = (&shown.record, found.state());
+    let is_source = (record.source.as_ref()).is_some_and(|it| it.account == found.account);
+    let is_due = record.is_open()
+        && found.asynchronous
+        && matches!(
+            state,
+            ConversationState::Queued | ConversationState::Offered
+        )
+        && !is_source
+        && notices::channel_info(service, &found.account).is_some_and(|info| !info.is_down);
+    let Some(notice) = shown.notices.get(language).filter(|_| is_due) else {
+        return Ok(false);
+    };
+    let request = PostNoticeRequest {
+        conversation_id: found.conversation_id.clone(),
+        // A repeat after a failover has the same key.
+        request_id: format!("notice-{}", notice.incident_id),
+        text: texts::as_message(notice, language),
+    };
+    match service.context.api.call_as_system(&request).await {
+        Ok(_) => Ok(true),
+        Err(refused) if is_transient(&refused) => Err(refused),
+        Err(refused) => Ok(refused.reason() == ErrorReason::RequestIdReused),
+    }
+}
+
+impl Service {
+    /// Returns an identity's records in every cell.
+    async fn records_of(&self, identity: &Address) -> Result<Vec<(u32, Affected)>, Refusal> {
+        let key = identity_key(&identity.account, &identity.customer);
+        let (mut all, cells) = (Vec::new(), self.cells());
+        if cells.is_empty() {
+            return Err(quorum_lost());
+        }
+        for cell in cells {
+            let scan = Scan::index_key(Affected::KIND, &key);
+            let found: Vec<Affected> = model::scan_all(&self.context.store, cell, scan).await?;
+            all.extend(found.into_iter().map(|found| (cell, found)));
+        }
+        Ok(all)
+    }
+}
+
+#[async_trait::async_trait]
+impl PersonalData for Service {
+    async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
+        let describe = |(_, found): (u32, Affected)| {
+            let value = json!({
+                "incidentId": model::public_id(found.incident),
+                "account": found.account,
+                "customer": found.customer,
+                "displayName": found.display_name,
+                "language": found.language,
+                "conversationId": found.conversation_id,
+                "followUp": found.follow_up().as_str_name(),
+                "compensation": found.compensation,
+            });
+            (Affected::KIND, value)
+        };
+        let found = self.records_of(&subject.identity).await?;
+        Ok(found.into_iter().map(describe).collect())
+    }
+
+    async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
+        for (cell, found) in self.records_of(&subject.identity).await? {
+            let mut writes = Transaction::default();
+            writes.delete::<Affected>(&found.id());
+            self.context.store.commit(cell, writes).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,378 @@
+//! The RPCs that open, change and list incidents and their scripts.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{field_invalid, not_found, refusal};
+use requests::methods::Handlers;
+use requests::validate;
+use service_kit::{CONTROL_GROUP, Entity, Page, Scan, agent_profile, principal};
+use types::routing_config::{AgentProfile, RoutingConfig};
+
+use crate::access::queue_config;
+use crate::edit::Edit;
+use crate::model::{self, account_config, contains, label, part_id, parts_of};
+use crate::stored::{EntryRecord, IncidentRecord, ScriptRecord};
+use crate::v1::{self, IncidentDetails, IncidentState};
+use crate::{Service, playbooks, promptly, texts};
+
+/// Maximum number of reported incidents, and separately of scheduled and open ones.
+const ACTIVE_MAX: usize = 50;
+/// The length of a timeline at which notes are refused.
+const NOTES_MAX: usize = 500;
+const SCRIPTS_MAX: usize = 50;
+const TEXT_BYTES_MAX: usize = 4_096;
+const PAGE_ITEMS: u32 = 50;
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
+    handlers.add::<v1::OpenIncidentRequest>(|it, request, call| Box::pin(open(it, request, call)));
+    handlers
+        .add::<v1::UpdateIncidentRequest>(|it, request, call| Box::pin(update(it, request, call)));
+    handlers.add::<v1::ResolveIncidentRequest>(|it, request, call| {
+        Box::pin(resolve(it, request, call))
+    });
+    handlers.add::<v1::AddIncidentNoteRequest>(|it, request, call| {
+        Box::pin(add_note(it, request, call))
+    });
+    handlers
+        .add::<v1::ProposeScriptRequest>(|it, request, call| Box::pin(propose(it, request, call)));
+    handlers
+        .add::<v1::ApproveScriptRequest>(|it, request, call| Box::pin(approve(it, request, call)));
+    handlers.add::<v1::ListIncidentsRequest>(|it, request, _| Box::pin(list(it, request)));
+    handlers.add::<v1::GetIncidentRequest>(|it, request, _| Box::pin(get(it, request)));
+    handlers.add::<v1::ListDeskIncidentsRequest>(|it, _, call| {
+        Box::pin(async move { list_for_desk(it, principal(call)?) })
+    });
+}
+
+impl Service {
+    /// Starts a caller's change to an incident.
+    async fn edit(&self, id: &str, call: &ForwardCall) -> Result<Edit, Refusal> {
+        let found = model::read(&self.context.store, model::parse_id(id)?).await?;
+        Ok(Edit::of(self, found, Some(principal(call)?)))
+    }
+
+    /// Starts a change to an incident whose scope must be within the caller's limits.
+    pub(crate) async fn manage(&self, id: &str, call: &ForwardCall) -> Result<Edit, Refusal> {
+        let edit = self.edit(id, call).await?;
+        self.require_control(principal(call)?, edit.record.scope())?;
+        Ok(edit)
+    }
+
+    /// Scans the control group through its leader, or else in the local replica.
+    pub(crate) async fn scan_control<E: Entity>(&self, scan: Scan) -> Result<Page<E>, Refusal> {
+        let store = &self.context.store;
+        let found = promptly(store.scan(CONTROL_GROUP, scan.clone())).await;
+        found.or_else(|_| store.local_control().scan(scan))
+    }
+
+    /// Returns an incident's timeline or scripts.
+    pub(crate) async fn parts<E: Entity>(&self, number: u64) -> Result<Vec<E>, Refusal> {
+        let store = &self.context.store;
+        let read = model::scan_all(store, CONTROL_GROUP, parts_of::<E>(number));
+        let found = promptly(read).await;
+        found.or_else(|_| model::scan_local(&store.local_control(), parts_of::<E>(number)))
+    }
+
+    /// Reads an incident through the control leader, or else from the local replica.
+    pub(crate) async fn incident(&self, id: &str) -> Result<IncidentRecord, Refusal> {
+        let (store, number) = (&self.context.store, model::parse_id(id)?);
+        let id = model::record_id(number);
+        let found = promptly(store.get::<IncidentRecord>(CONTROL_GROUP, &id)).await;
+        let found = found.or_else(|_| store.local_control().get(&id))?;
+        Ok(found.ok_or_else(|| model::missing(number))?.value)
+    }
+}
+
+/// Returns the refusal for a limit that waiting does not lift.
+pub(crate) fn too_many(what: &str, limit: usize) -> Refusal {
+    let message = format!("the limit of {limit} {what} is reached");
+    refusal(ErrorReason::NotAllowed, message)
+}
+
+async fn check_room(service: &Service, is_report: bool) -> Result<(), Refusal> {
+    let active = model::active(&service.context.store).await?;
+    let is_alike = |it: &&IncidentRecord| (it.state() == IncidentState::Reported) == is_report;
+    match active.iter().filter(is_alike).count() < ACTIVE_MAX {
+        true => Ok(()),
+        false if is_report => Err(too_many("unconfirmed reports", ACTIVE_MAX)),
+        false => Err(too_many("open and scheduled incidents", ACTIVE_MAX)),
+    }
+}
+
+/// Opens an incident that is not open yet, or schedules it if it starts later.
+async fn confirm(service: &Service, edit: &mut Edit, caller: &Principal) -> Result<(), Refusal> {
+    let details = edit.record.details();
+    playbooks::find(service, caller, &details.playbook).await?;
+    if details.starts_wall_ms <= edit.now_ms {
+        return edit.open(&service.context.store, "").await;
+    }
+    let start = texts::format_time(details.starts_wall_ms);
+    edit.enter(IncidentState::Scheduled, "scheduled", &start);
+    edit.emit("updated");
+    Ok(())
+}
+
+async fn open(
+    service: &Service,
+    request: &v1::OpenIncidentRequest,
+    call: &ForwardCall,
+) -> Result<v1::OpenIncidentResponse, Refusal> {
+    let caller = principal(call)?;
+    let rule = || async {
+        let details = service.check_details(caller, request.details.as_ref())?;
+        let is_report = caller.role() == Role::Agent;
+        let mut edit = Edit::create(service, details.clone(), Some(caller)).await?;
+        check_room(service, is_report).await?;
+        if is_report {
+            edit.enter(IncidentState::Reported, "reported", "");
+            edit.emit("reported");
+        } else {
+            confirm(service, &mut edit, caller).await?;
+        }
+        let incident_id = model::public_id(edit.record.number);
+        Ok((edit.finish(), v1::OpenIncidentResponse { incident_id }))
+    };
+    let target = (CONTROL_GROUP, &*request.request_id);
+    service.context.store.write(call, target, rule).await
+}
+
+/// Returns the names of the fields that differ, for the timeline.
+fn changed_fields(before: &IncidentDetails, after: &IncidentDetails) -> String {
+    let severity = format!("severity ({})", label(after.severity().as_str_name()));
+    let times = |details: &IncidentDetails| (details.starts_wall_ms, details.ends_wall_ms);
+    let fields = [
+        ("title", before.title != after.title),
+        ("description", before.description != after.description),
+        ("kind", before.kind != after.kind),
+        (&*severity, before.severity != after.severity),
+        ("scope", before.scope != after.scope),
+        ("responders", before.responders != after.responders),
+        ("notice", before.notice != after.notice),
+        ("schedule", times(before) != times(after)),
+        ("playbook", before.playbook != after.playbook),
+    ];
+    let changed = fields.iter().filter(|field| field.1).map(|field| field.0);
+    changed.collect::<Vec<_>>().join(", ")
+}
+
+async fn update(
+    service: &Service,
+    request: &v1::UpdateIncidentRequest,
+    call: &ForwardCall,
+) -> Result<v1::UpdateIncidentResponse, Refusal> {
+    let caller = principal(call)?;
+    let rule = || async {
+        let after = service.check_details(caller, request.details.as_ref())?;
+        let mut edit = service.edit(&request.incident_id, call).await?;
+        edit.require_active()?;
+        // A report affects nothing yet, so a supervisor may narrow it to their own limits.
+        match edit.record.state() {
+            IncidentState::Reported => check_room(service, false).await?,
+            _ => service.require_control(caller, edit.record.scope())?,
+        }
+        if edit.record.revision != request.revision {
+            let message = "the incident has changed since it was read; read it again";
+            return Err(refusal(ErrorReason::Conflict, message));
+        }
+        let before = edit.record.details.replace(after.clone());
+        let before = before.unwrap_or_default();
+        edit.record.revision += 1;
+        if before != *after {
+            edit.log("updated", changed_fields(&before, after));
+        }
+        if !edit.record.is_open() {
+            confirm(service, &mut edit, caller).await?;
+            return Ok((edit.finish(), v1::UpdateIncidentResponse {}));
+        }
+        if after.starts_wall_ms > edit.now_ms {
+            let problem = "cannot be in the future, because the incident is open";
+            return Err(field_invalid("details.starts_wall_ms", problem));
+        }
+        if before.playbook != after.playbook {
+            playbooks::replace(service, &mut edit, caller, &after.playbook).await?;
+        }
+        if before.scope != after.scope || before.notice.is_some() != after.notice.is_some() {
+            edit.start_sweep();
+        }
+        edit.emit("updated");
+        Ok((edit.finish(), v1::UpdateIncidentResponse {}))
+    };
+    let target = (CONTROL_GROUP, &*request.request_id);
+    service.context.store.write(call, target, rule).await
+}
+
+async fn resolve(
+    service: &Service,
+    request: &v1::ResolveIncidentRequest,
+    call: &ForwardCall,
+) -> Result<v1::ResolveIncidentResponse, Refusal> {
+    validate::max_bytes("resolution", &request.resolution, TEXT_BYTES_MAX)?;
+    let rule = || async {
+        let mut edit = service.manage(&request.incident_id, call).await?;
+        edit.require_active()?;
+        edit.resolve(&request.resolution);
+        Ok((edit.finish(), v1::ResolveIncidentResponse {}))
+    };
+    let target = (CONTROL_GROUP, &*request.request_id);
+    service.context.store.write(call, target, rule).await
+}
+
+async fn add_note(
+    service: &Service,
+    request: &v1::AddIncidentNoteRequest,
+    call: &ForwardCall,
+) -> Result<v1::AddIncidentNoteResponse, Refusal> {
+    texts::check_required("text", &request.text, TEXT_BYTES_MAX)?;
+    let rule = || async {
+        let mut edit = service.edit(&request.incident_id, call).await?;
+        if edit.record.entries as usize >= NOTES_MAX {
+            return Err(too_many("timeline entries", NOTES_MAX));
+        }
+        edit.log("note", &request.text);
+        Ok((edit.finish(), v1::AddIncidentNoteResponse {}))
+    };
+    let target = (CONTROL_GROUP, &*request.request_id);
+    service.context.store.write(call, target, rule).await
+}
+
+async fn propose(
+    service: &Service,
+    request: &v1::ProposeScriptRequest,
+    call: &ForwardCall,
+) -> Result<v1::ProposeScriptResponse, Refusal> {
+    texts::check_some("texts", &request.texts, TEXT_BYTES_MAX)?;
+    let rule = || async {
+        let mut edit = service.edit(&request.incident_id, call).await?;
+        edit.require_active()?;
+        if edit.record.scripts as usize >= SCRIPTS_MAX {
+            return Err(too_many("script versions", SCRIPTS_MAX));
+        }
+        edit.record.scripts += 1;
+        let version = edit.record.scripts;
+        edit.writes.put(&ScriptRecord {
+            incident: edit.record.number,
+            script: Some(v1::Script {
+                version,
+                texts: request.texts.clone(),
+                author: edit.by.clone(),
+                approved_by: String::new(),
+            }),
+        });
+        edit.log("script_proposed", format!("Version {version}"));
+        Ok((edit.finish(), v1::ProposeScriptResponse { version }))
+    };
+    let target = (CONTROL_GROUP, &*request.request_id);
+    service.context.store.write(call, target, rule).await
+}
+
+async fn approve(
+    service: &Service,
+    request: &v1::ApproveScriptRequest,
+    call: &ForwardCall,
+) -> Result<v1::ApproveScriptResponse, Refusal> {
+    let (store, version) = (&service.context.store, request.version);
+    let rule = || async {
+        let mut edit = service.manage(&request.incident_id, call).await?;
+        edit.require_active()?;
+        let id = part_id(edit.record.number, version);
+        let found = store.get::<ScriptRecord>(CONTROL_GROUP, &id).await?;
+        let found = found.ok_or_else(|| not_found("script version", &version.to_string()))?;
+        let mut approved = found.value;
+        approved.script.get_or_insert_default().approved_by = edit.by.clone();
+        edit.writes.put(&approved);
+        edit.record.script = approved.script;
+        edit.log("script_approved", format!("Version {version}"));
+        edit.emit("updated");
+        Ok((edit.finish(), v1::ApproveScriptResponse {}))
+    };
+    (store.write(call, (CONTROL_GROUP, &request.request_id), rule)).await
+}
+
+async fn list(
+    service: &Service,
+    request: &v1::ListIncidentsRequest,
+) -> Result<v1::ListIncidentsResponse, Refusal> {
+    validate::max_bytes("page_token", &request.page_token, 2_048)?;
+    let prefix = match request.active_only {
+        true => model::ACTIVE,
+        false => model::LISTED,
+    };
+    let scan = Scan {
+        cursor: request.page_token.clone(),
+        ..model::newest(prefix, PAGE_ITEMS)
+    };
+    let page = service.scan_control::<IncidentRecord>(scan).await?;
+    let incidents = page.items.into_iter().map(|found| found.value.into_api());
+    Ok(v1::ListIncidentsResponse {
+        incidents: incidents.collect(),
+        next_page_token: page.next_cursor,
+    })
+}
+
+async fn get(
+    service: &Service,
+    request: &v1::GetIncidentRequest,
+) -> Result<v1::GetIncidentResponse, Refusal> {
+    let record = service.incident(&request.incident_id).await?;
+    let (entries, scripts) = futures::future::try_join(
+        service.parts::<EntryRecord>(record.number),
+        service.parts::<ScriptRecord>(record.number),
+    )
+    .await?;
+    Ok(v1::GetIncidentResponse {
+        incident: Some(record.into_api()),
+        timeline: entries.into_iter().filter_map(|it| it.entry).collect(),
+        scripts: scripts.into_iter().filter_map(|it| it.script).collect(),
+    })
+}
+
+/// Returns true if an agent is at a site in scope, or serves a queue in scope without overflow or
+/// through the incident's playbook. An account stands for its default queue.
+fn includes_agent(record: &IncidentRecord, config: &RoutingConfig, agent: &AgentProfile) -> bool {
+    let Some(scope) = record.scope() else {
+        return true;
+    };
+    let serves = |queue: &str, pool| {
+        queue_config(config, queue).is_some_and(|rules| {
+            let step = Option::and_then(pool, |pool| playbooks::step_admitting(rules, pool));
+            let mut requires = rules.requirements_at(step.unwrap_or(0)).iter();
+            requires.all(|requirement| requirement.is_met_by(agent))
+        })
+    };
+    let accounts = scope.accounts.iter();
+    let mut accounts = accounts.filter_map(|account| account_config(config, account));
+    let mut steps = record.steps.iter().filter(|step| step.is_wanted);
+    contains(&scope.sites, agent.site.as_str())
+        || scope.queues.iter().any(|queue| serves(queue, None))
+        || accounts.any(|account| serves(account.queue.as_str(), None))
+        || steps.any(|step| step.pool == agent.pool.name() && serves(&step.queue, Some(agent.pool)))
+}
+
+fn list_for_desk(
+    service: &Service,
+    caller: &Principal,
+) -> Result<v1::ListDeskIncidentsResponse, Refusal> {
+    let config = service.context.cluster.routing_config();
+    let agent = (config.as_deref()).and_then(|it| Some((it, agent_profile(it, &caller.agent)?)));
+    let supervises = caller.role() != Role::Agent;
+    let is_shown = |record: &IncidentRecord| {
+        let team = record.details.as_ref().map_or(&[][..], |it| &it.responders);
+        let responds = contains(team, &caller.name) || (team.is_empty() && supervises);
+        let is_in_scope = || agent.is_some_and(|(config, it)| includes_agent(record, config, it));
+        match record.state() {
+            IncidentState::Reported => supervises,
+            IncidentState::Open => responds || is_in_scope(),
+            _ => false,
+        }
+    };
+    let local = service.context.store.local_control();
+    let mut records: Vec<IncidentRecord> =
+        model::scan_local(&local, model::newest(model::ACTIVE, 0))?;
+    records.retain(is_shown);
+    records.sort_by_key(|record| Reverse(record.severity()));
+    let incidents = records.into_iter().map(IncidentRecord::into_api).collect();
+    Ok(v1::ListDeskIncidentsResponse { incidents })
+}

@@ -1,0 +1,264 @@
+//! The records of the control group, and what can be derived from an incident.
+
+use proto_api::v1::Refusal;
+use requests::errors::{field_invalid, not_found};
+use service_kit::{CONTROL_GROUP, Entity, Order, Scan, Snapshot, Store, Stored};
+use types::ids::AccountId;
+use types::routing_config::{ChannelAccountConfig, RoutingConfig};
+
+use crate::DAY_MS;
+use crate::stored::{Counter, EntryRecord, IncidentRecord, ScriptRecord, Source};
+use crate::v1::{self, IncidentDetails, IncidentScope, IncidentState};
+
+/// How long a resolved incident is kept, in milliseconds.
+const RETENTION_MS: u64 = 365 * DAY_MS;
+/// The prefixes of the index keys. In reverse order, active incidents precede resolved ones.
+pub(crate) const LISTED: &str = "list/";
+pub(crate) const ACTIVE: &str = "list/1/";
+pub(crate) const RESOLVED: &str = "list/0/";
+
+/// Returns an incident's record ID, which sorts by number.
+pub(crate) fn record_id(number: u64) -> String {
+    format!("{number:010}")
+}
+
+/// Returns the ID of an incident's timeline entry or script version.
+pub(crate) fn part_id(number: u64, position: u32) -> String {
+    format!("{}/{position:05}", record_id(number))
+}
+
+/// Returns a scan of the records of a kind that belong to an incident.
+pub(crate) fn parts_of<E: Entity>(number: u64) -> Scan {
+    Scan::prefix(E::KIND, Order::Id, &format!("{}/", record_id(number)))
+}
+
+/// Returns a scan of the incidents with this index prefix, newest first.
+pub(crate) fn newest(prefix: &str, limit: u32) -> Scan {
+    Scan {
+        reverse: true,
+        limit,
+        ..Scan::prefix(IncidentRecord::KIND, Order::IndexKey, prefix)
+    }
+}
+
+/// Returns every record of a scan. The caller must bound their number.
+pub(crate) async fn scan_all<E: Entity>(
+    store: &Store,
+    group: u32,
+    mut scan: Scan,
+) -> Result<Vec<E>, Refusal> {
+    let mut all = Vec::new();
+    loop {
+        let page = store.scan::<E>(group, scan.clone()).await?;
+        all.extend(page.items.into_iter().map(|found| found.value));
+        if page.next_cursor.is_empty() {
+            return Ok(all);
+        }
+        scan.cursor = page.next_cursor;
+    }
+}
+
+/// Like [`scan_all`], in a local replica.
+pub(crate) fn scan_local<E: Entity>(local: &Snapshot, mut scan: Scan) -> Result<Vec<E>, Refusal> {
+    let mut all = Vec::new();
+    loop {
+        let page = local.scan::<E>(scan.clone())?;
+        all.extend(page.items.into_iter().map(|found| found.value));
+        if page.next_cursor.is_empty() {
+            return Ok(all);
+        }
+        scan.cursor = page.next_cursor;
+    }
+}
+
+/// Returns the incidents that are not resolved.
+pub(crate) async fn active(store: &Store) -> Result<Vec<IncidentRecord>, Refusal> {
+    scan_all(store, CONTROL_GROUP, newest(ACTIVE, 0)).await
+}
+
+/// Returns the number in an ID such as `INC-12`.
+pub(crate) fn parse_id(id: &str) -> Result<u64, Refusal> {
+    let number = id.strip_prefix("INC-").and_then(|rest| rest.parse().ok());
+    number.ok_or_else(|| field_invalid("incident_id", "must have the form INC-12"))
+}
+
+pub(crate) fn public_id(number: u64) -> String {
+    format!("INC-{number}")
+}
+
+pub(crate) fn missing(number: u64) -> Refusal {
+    not_found(IncidentRecord::KIND, &public_id(number))
+}
+
+pub(crate) async fn read(store: &Store, number: u64) -> Result<Stored<IncidentRecord>, Refusal> {
+    let found = store.get(CONTROL_GROUP, &record_id(number)).await?;
+    found.ok_or_else(|| missing(number))
+}
+
+pub(crate) fn account_config<'c>(
+    config: &'c RoutingConfig,
+    account: &str,
+) -> Option<&'c ChannelAccountConfig> {
+    config.channel_accounts.get(&AccountId::new(account).ok()?)
+}
+
+pub(crate) fn contains(names: &[String], name: &str) -> bool {
+    names.iter().any(|listed| listed == name)
+}
+
+impl Entity for Counter {
+    const KIND: &'static str = "incident_counter";
+
+    fn id(&self) -> String {
+        Self::KIND.to_owned()
+    }
+}
+
+impl Entity for IncidentRecord {
+    const KIND: &'static str = "incident";
+
+    fn id(&self) -> String {
+        record_id(self.number)
+    }
+
+    fn index_keys(&self) -> Vec<String> {
+        let listed = match self.state() {
+            IncidentState::Resolved => format!("{RESOLVED}{:020}", self.resolved_wall_ms),
+            _ => format!("{ACTIVE}{}", self.id()),
+        };
+        let by_source = |source: &Source| format!("{}/{}", source.key(), self.id());
+        let by_source = self.source.as_ref().map(by_source);
+        by_source.into_iter().chain([listed]).collect()
+    }
+
+    fn due_at_ms(&self) -> u64 {
+        let work = self.has_work().then_some(self.work_wall_ms.max(1));
+        work.into_iter()
+            .chain(self.deadline_ms())
+            .min()
+            .unwrap_or(0)
+    }
+}
+
+impl Entity for EntryRecord {
+    const KIND: &'static str = "incident_entry";
+
+    fn id(&self) -> String {
+        part_id(self.incident, self.position)
+    }
+}
+
+impl Entity for ScriptRecord {
+    const KIND: &'static str = "incident_script";
+
+    fn id(&self) -> String {
+        let version = self.script.as_ref().map_or(0, |script| script.version);
+        part_id(self.incident, version)
+    }
+}
+
+impl Source {
+    pub(crate) fn key(&self) -> String {
+        match self.site.is_empty() {
+            true => format!("account/{}", self.account),
+            false => format!("site/{}", self.site),
+        }
+    }
+}
+
+impl IncidentScope {
+    pub(crate) fn is_everything(&self) -> bool {
+        self.sites.is_empty() && self.accounts.is_empty() && self.queues.is_empty()
+    }
+}
+
+impl IncidentRecord {
+    pub(crate) fn is_open(&self) -> bool {
+        self.state() == IncidentState::Open
+    }
+
+    pub(crate) fn details(&self) -> IncidentDetails {
+        self.details.clone().unwrap_or_default()
+    }
+
+    /// Returns the scope, or `None` if the incident affects everything.
+    pub(crate) fn scope(&self) -> Option<&IncidentScope> {
+        let scope = self.details.as_ref()?.scope.as_ref();
+        scope.filter(|scope| !scope.is_everything())
+    }
+
+    pub(crate) fn severity(&self) -> v1::Severity {
+        let details = self.details.as_ref();
+        details.map(IncidentDetails::severity).unwrap_or_default()
+    }
+
+    pub(crate) fn notice(&self) -> Option<&v1::Notice> {
+        self.details.as_ref()?.notice.as_ref()
+    }
+
+    /// Returns true if a conversation on this account and in this queue is in scope. An empty
+    /// `queue` stands for the account's default queue.
+    pub(crate) fn covers(
+        &self,
+        config: Option<&RoutingConfig>,
+        account: &str,
+        queue: &str,
+    ) -> bool {
+        let Some(scope) = self.scope() else {
+            return true;
+        };
+        let configured = config.and_then(|config| account_config(config, account));
+        let queue = match configured {
+            Some(configured) if queue.is_empty() => configured.queue.as_str(),
+            _ => queue,
+        };
+        contains(&scope.accounts, account)
+            || contains(&scope.queues, queue)
+            || configured.is_some_and(|it| contains(&scope.sites, it.site.as_str()))
+    }
+
+    /// Returns true if overrides, a sweep or the follow-up are unfinished.
+    pub(crate) fn has_work(&self) -> bool {
+        self.sweep.is_some() || self.is_follow_up_pending || self.steps.iter().any(|it| !it.is_done)
+    }
+
+    /// Returns when the incident opens, resolves or is deleted by itself.
+    pub(crate) fn deadline_ms(&self) -> Option<u64> {
+        let details = self.details.as_ref()?;
+        let at_ms = match self.state() {
+            IncidentState::Scheduled => details.starts_wall_ms,
+            IncidentState::Open => details.ends_wall_ms,
+            IncidentState::Resolved if !self.has_work() => self.resolved_wall_ms + RETENTION_MS,
+            _ => 0,
+        };
+        (at_ms > 0).then_some(at_ms)
+    }
+
+    pub(crate) fn into_api(self) -> v1::Incident {
+        let source = self.source.unwrap_or_default();
+        v1::Incident {
+            incident_id: public_id(self.number),
+            state: self.state,
+            details: self.details,
+            opened_by: self.opened_by,
+            opened_wall_ms: self.opened_wall_ms,
+            resolved_wall_ms: self.resolved_wall_ms,
+            resolution: self.resolution,
+            down_account: source.account,
+            down_site: source.site,
+            script: self.script,
+            applied_playbook: self.playbook.unwrap_or_default().name,
+            follow_up: self.follow_up,
+            revision: self.revision,
+        }
+    }
+}
+
+/// Converts an enum value such as `SEVERITY_MAJOR` to `major`.
+pub(crate) fn label(value: &str) -> String {
+    let prefixes = ["SEVERITY_", "INCIDENT_KIND_", "INCIDENT_STATE_"];
+    let name = prefixes
+        .iter()
+        .find_map(|prefix| value.strip_prefix(prefix));
+    name.unwrap_or(value).to_lowercase()
+}

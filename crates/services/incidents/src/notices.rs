@@ -1,0 +1,266 @@
+//! What customers and other services see of incidents.
+//!
+//! Each node renders the notices from its replica of the control group, once for each change, and
+//! wakes the waiting widgets only if the result differs.
+//!
+//! Invariant: a [`CustomerNotice`] has nothing that staff entered outside the incident's notice,
+//! apart from its severity and whether it is a planned peak.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+use std::time::Duration;
+
+use prost::Message as _;
+use proto_api::v1::Refusal;
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::exhausted;
+use requests::methods::Handlers;
+use requests::validate;
+use service_kit::{CONTROL_GROUP, ChannelInfo, Incidents};
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use types::routing_config::RoutingConfig;
+
+use crate::model::{self, contains};
+use crate::stored::IncidentRecord;
+use crate::texts::{self, LANGUAGES};
+use crate::v1::{self, AlternativeChannel, CustomerNotice, IncidentKind};
+use crate::{DAY_MS, Service};
+
+/// How long a call waits for a change, in milliseconds.
+const WAIT_MS: u64 = 8_000;
+/// Maximum number of calls that wait on one node.
+const WAITERS_MAX: usize = 20_000;
+/// How long the status page shows a resolved incident, in milliseconds.
+const HISTORY_MS: u64 = 7 * DAY_MS;
+const HISTORY_ITEMS_MAX: u32 = 50;
+/// The longest time between renderings. Changes to the routing configuration take this long to show.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+/// The shortest time between renderings.
+const REFRESH_PAUSE: Duration = Duration::from_millis(50);
+
+/// An incident that is open or was resolved recently.
+#[derive(PartialEq)]
+pub(crate) struct Shown {
+    pub(crate) record: IncidentRecord,
+    /// The notice in each of [`LANGUAGES`]. Empty if customers see nothing.
+    pub(crate) notices: Vec<CustomerNotice>,
+    /// The accounts whose widgets show the notice because they replace a channel that is down.
+    fallback_accounts: Vec<String>,
+}
+
+/// The open incidents, most severe first, and then the resolved ones, newest first.
+#[derive(Default)]
+pub(crate) struct View {
+    pub(crate) incidents: Vec<Shown>,
+    pub(crate) config: Option<Arc<RoutingConfig>>,
+}
+
+impl View {
+    /// Returns the open incidents whose scope includes an account or a queue.
+    pub(crate) fn covering(&self, account: &str, queue: &str) -> impl Iterator<Item = &Shown> {
+        self.incidents.iter().filter(move |shown| {
+            shown.record.is_open() && shown.record.covers(self.config.as_deref(), account, queue)
+        })
+    }
+
+    fn for_widget(&self, request: &v1::WatchNoticesRequest) -> v1::WatchNoticesResponse {
+        let (account, language) = (&request.account, texts::language_index(&request.language));
+        let shown = self.incidents.iter().filter(|shown| {
+            let is_in_scope =
+                (shown.record).covers(self.config.as_deref(), account, &request.queue);
+            shown.record.is_open() && (is_in_scope || contains(&shown.fallback_accounts, account))
+        });
+        let notices = shown.filter_map(|shown| shown.notices.get(language).cloned());
+        let mut response = v1::WatchNoticesResponse {
+            notices: notices.collect(),
+            version: String::new(),
+        };
+        // The version is an FNV-1a hash of the content, so that all nodes agree on it.
+        let mix = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
+        let hash = (response.encode_to_vec().into_iter()).fold(0xcbf2_9ce4_8422_2325, mix);
+        response.version = format!("{hash:016x}");
+        response
+    }
+}
+
+/// A node's current [`View`], and the calls that wait for the next one.
+pub(crate) struct Board {
+    view: watch::Sender<Arc<View>>,
+    waiters: Semaphore,
+}
+
+impl Default for Board {
+    fn default() -> Self {
+        Self {
+            view: watch::Sender::default(),
+            waiters: Semaphore::new(WAITERS_MAX),
+        }
+    }
+}
+
+impl Board {
+    pub(crate) fn view(&self) -> Arc<View> {
+        self.view.borrow().clone()
+    }
+}
+
+/// Keeps the board current.
+pub(crate) async fn publish_changes(service: &Service) {
+    loop {
+        let replica = service.context.store.replica(CONTROL_GROUP);
+        let mut revisions = replica.map(|replica| replica.revisions());
+        if let Some(revisions) = &mut revisions {
+            revisions.mark_unchanged();
+        }
+        // A corrupt record leaves the previous view in place. The staff's calls report it.
+        if let Ok(next) = build_view(service) {
+            service.board.view.send_if_modified(|view| {
+                let address = |view: &View| view.config.as_ref().map(Arc::as_ptr);
+                let differs = view.incidents != next.incidents || address(view) != address(&next);
+                *view = Arc::new(next);
+                differs
+            });
+        }
+        sleep(REFRESH_PAUSE).await;
+        match &mut revisions {
+            Some(revisions) => drop(timeout(REFRESH_INTERVAL, revisions.changed()).await),
+            None => sleep(REFRESH_INTERVAL).await,
+        }
+    }
+}
+
+fn build_view(service: &Service) -> Result<View, Refusal> {
+    let local = service.context.store.local_control();
+    let mut records: Vec<IncidentRecord> =
+        model::scan_local(&local, model::newest(model::ACTIVE, 0))?;
+    records.sort_by_key(|record| Reverse(record.severity()));
+    let mut recent = model::newest(model::RESOLVED, HISTORY_ITEMS_MAX);
+    recent.start += &format!("{:020}", service.now_ms().saturating_sub(HISTORY_MS));
+    let resolved = local.scan::<IncidentRecord>(recent)?.items;
+    records.extend(resolved.into_iter().map(|found| found.value));
+    records.retain(|record| record.has_opened);
+    Ok(View {
+        incidents: records.into_iter().map(|it| show(service, it)).collect(),
+        config: service.context.cluster.routing_config(),
+    })
+}
+
+pub(crate) fn channel_info(service: &Service, account: &str) -> Option<ChannelInfo> {
+    service.context.links.channels.get().ok()?.info(account)
+}
+
+/// Renders an incident's notice.
+pub(crate) fn show(service: &Service, record: IncidentRecord) -> Shown {
+    let source = record.source.as_ref();
+    let down = source.and_then(|source| channel_info(service, &source.account));
+    let down = down.unwrap_or_default();
+    let mut alternatives = Vec::new();
+    for account in down.fallback_accounts.iter().filter(|_| record.is_open()) {
+        // An account without an adapter is web chat.
+        let info = channel_info(service, account).unwrap_or_default();
+        let alternative = AlternativeChannel {
+            display_name: info.display_name,
+            public_address: info.public_address,
+        };
+        if !info.is_down && !alternatives.contains(&alternative) {
+            alternatives.push(alternative);
+        }
+    }
+    let kind = match record.details.as_ref().map(v1::IncidentDetails::kind) {
+        Some(IncidentKind::PlannedPeak) => IncidentKind::PlannedPeak,
+        _ if source.is_some() => IncidentKind::TechnicalFault,
+        _ => IncidentKind::Unspecified,
+    };
+    let playbook = record.playbook.as_ref();
+    let offer_callback = playbook.is_some_and(|it| it.offer_callbacks);
+    let ask_to_return_later = playbook.is_some_and(|it| it.ask_to_return_later);
+    // A playbook that addresses customers implies the standard notice.
+    let standard = (offer_callback || ask_to_return_later).then(v1::Notice::default);
+    let render = |notice: &v1::Notice, language| CustomerNotice {
+        incident_id: model::public_id(record.number),
+        severity: record.severity().into(),
+        kind: kind.into(),
+        text: texts::pick(&notice.texts, language),
+        workaround: texts::pick(&notice.workarounds, language),
+        expected_recovery_wall_ms: notice.expected_recovery_wall_ms,
+        hotline: match notice.hotline.is_empty() {
+            true => down.hotline.clone(),
+            false => notice.hotline.clone(),
+        },
+        down_channel: down.display_name.clone(),
+        alternatives: alternatives.clone(),
+        offer_callback,
+        ask_to_return_later,
+        opened_wall_ms: record.opened_wall_ms,
+        resolved_wall_ms: record.resolved_wall_ms,
+    };
+    let notice = record.notice().or(standard.as_ref());
+    let notices = (0..LANGUAGES.len()).filter_map(|language| Some(render(notice?, language)));
+    Shown {
+        notices: notices.collect(),
+        fallback_accounts: down.fallback_accounts,
+        record,
+    }
+}
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
+    handlers.add::<v1::WatchNoticesRequest>(|it, request, call| Box::pin(wait(it, request, call)));
+    handlers.add::<v1::GetStatusPageRequest>(|service, request, _| {
+        let (view, language) = (
+            service.board.view(),
+            texts::language_index(&request.language),
+        );
+        let notices = view.incidents.iter();
+        let notices = notices.filter_map(|shown| shown.notices.get(language).cloned());
+        let notices = notices.collect();
+        Box::pin(async { Ok(v1::GetStatusPageResponse { notices }) })
+    });
+}
+
+async fn wait(
+    service: &Service,
+    request: &v1::WatchNoticesRequest,
+    call: &ForwardCall,
+) -> Result<v1::WatchNoticesResponse, Refusal> {
+    validate::name("account", &request.account)?;
+    validate::name_or_empty("queue", &request.queue)?;
+    validate::name_or_empty("language", &request.language)?;
+    validate::name_or_empty("version", &request.version)?;
+    let wait_ms = match call.deadline_ms {
+        0 => WAIT_MS,
+        deadline_ms => WAIT_MS.min(deadline_ms * 9 / 10),
+    };
+    let until = Instant::now() + Duration::from_millis(wait_ms);
+    let mut views = service.board.view.subscribe();
+    loop {
+        let view = views.borrow_and_update().clone();
+        let response = view.for_widget(request);
+        if response.version != request.version {
+            return Ok(response);
+        }
+        let permit = service.board.waiters.try_acquire();
+        let _permit = permit.map_err(|_| exhausted("waiting widgets", WAITERS_MAX))?;
+        tokio::select! {
+            biased;
+            () = service.context.stop.cancelled() => return Ok(response),
+            () = sleep_until(until) => return Ok(response),
+            _ = views.changed() => {}
+        }
+    }
+}
+
+impl Incidents for Service {
+    fn offers_callback(&self, account: &str, queue: &str) -> bool {
+        let view = self.board.view();
+        let mut playbooks = (view.covering(account, queue)).flat_map(|it| &it.record.playbook);
+        playbooks.any(|playbook| playbook.offer_callbacks)
+    }
+
+    fn announcement_uri(&self, account: &str) -> Option<String> {
+        let view = self.board.view();
+        let mut notices = (view.covering(account, "")).filter_map(|it| it.record.notice());
+        let notice = notices.find(|notice| !notice.announcement_uri.is_empty())?;
+        Some(notice.announcement_uri.clone())
+    }
+}

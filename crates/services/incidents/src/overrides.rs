@@ -1,0 +1,141 @@
+//! Sets and removes the overrides of playbooks in the cells. Every step is idempotent.
+//!
+//! Invariant: undoing a step removes only what incidents did, and only once no incident needs it. A
+//! pause belongs to the incidents if it has their author and their reason. A reinforcement is a
+//! separate record for each incident.
+
+use futures::future::join_all;
+use proto_api::v1::{
+    ErrorReason, GetQueueRequest, PauseQueueRequest, QueueOverride, Refusal, ResumeQueueRequest,
+};
+use service_kit::{Entity, Transaction};
+
+use crate::stored::{ReinforcementRecord, Step};
+use crate::{SYSTEM, Service, model, promptly};
+
+/// The start of the reason for a pause. The incident's ID follows.
+const PAUSE_REASON: &str = "playbook of incident ";
+/// The deadline of a call to the cells, in milliseconds.
+const DEADLINE_MS: u64 = 3_000;
+
+impl Entity for ReinforcementRecord {
+    const KIND: &'static str = "queue_reinforcement";
+    const RESERVED: bool = true;
+
+    fn id(&self) -> String {
+        format!("{}/{}/{}", self.incident, self.pool, self.queue)
+    }
+}
+
+impl Step {
+    pub(crate) fn is_same_override(&self, other: &Self) -> bool {
+        self.queue == other.queue && self.pool == other.pool
+    }
+
+    pub(crate) fn is_pause(&self) -> bool {
+        self.pool.is_empty()
+    }
+}
+
+/// Executes an incident's unfinished steps. Returns those that succeeded in every cell, each with
+/// its line for the timeline.
+pub(crate) async fn run(service: &Service, incident: u64, steps: &[Step]) -> Vec<(Step, String)> {
+    let pending = steps.iter().filter(|step| !step.is_done).cloned();
+    let (pauses, reinforcements): (Vec<_>, Vec<_>) = pending.partition(Step::is_pause);
+    let mut done = reinforce(service, incident, reinforcements).await;
+    let calls = pauses.into_iter().map(|step| async move {
+        let outcome = match step.is_wanted {
+            true => pause(service, incident, &step.queue).await,
+            false => resume(service, incident, &step).await,
+        };
+        let outcome = match outcome {
+            Err(refused) if refused.reason() == ErrorReason::QueueNotFound => "no longer exists",
+            outcome => outcome.ok()?,
+        };
+        let line = format!("Queue {} {outcome}.", step.queue);
+        Some((step, line))
+    });
+    done.extend(join_all(calls).await.into_iter().flatten());
+    done
+}
+
+async fn reinforce(service: &Service, incident: u64, steps: Vec<Step>) -> Vec<(Step, String)> {
+    if steps.is_empty() {
+        return Vec::new();
+    }
+    let mut writes = Transaction::default();
+    for step in &steps {
+        let record = ReinforcementRecord {
+            queue: step.queue.clone(),
+            pool: step.pool.clone(),
+            incident,
+        };
+        match step.is_wanted {
+            true => writes.put(&record),
+            false => writes.delete::<ReinforcementRecord>(&record.id()),
+        };
+    }
+    if !commit_in_all_cells(service, &writes).await {
+        return Vec::new();
+    }
+    let describe = |step: Step| {
+        let (queue, pool) = (&step.queue, &step.pool);
+        let line = match step.is_wanted {
+            true => format!("Queue {queue} was reinforced with the pool {pool}."),
+            false => format!("The reinforcement of queue {queue} with the pool {pool} has ended."),
+        };
+        (step, line)
+    };
+    steps.into_iter().map(describe).collect()
+}
+
+/// Returns true if every cell has committed the transaction or found a precondition false.
+pub(crate) async fn commit_in_all_cells(service: &Service, writes: &Transaction) -> bool {
+    let commit = |cell| promptly(service.context.store.commit(cell, writes.clone()));
+    let results = join_all(service.cells().into_iter().map(commit)).await;
+    !results.is_empty() && results.iter().all(Result::is_ok)
+}
+
+async fn pause(service: &Service, incident: u64, queue: &str) -> Result<&'static str, Refusal> {
+    let request = PauseQueueRequest {
+        queue: queue.to_owned(),
+        request_id: service.context.env.random.uuid(),
+        supervisor: SYSTEM.to_owned(),
+        reason: format!("{PAUSE_REASON}{}", model::public_id(incident)),
+    };
+    let api = &service.context.api;
+    match (api.call_as_system_with_deadline(&request, DEADLINE_MS)).await {
+        Ok(_) => Ok("was paused"),
+        Err(refused) if refused.reason() == ErrorReason::QueuePaused => Ok("was already paused"),
+        Err(refused) => Err(refused),
+    }
+}
+
+async fn resume(service: &Service, incident: u64, step: &Step) -> Result<&'static str, Refusal> {
+    let active = model::active(&service.context.store).await?;
+    let mut steps = active.iter().flat_map(|record| &record.steps);
+    if steps.any(|other| other.is_wanted && other.is_same_override(step)) {
+        return Ok("stays paused for another incident");
+    }
+    let (api, queue) = (&service.context.api, step.queue.clone());
+    let request = GetQueueRequest { queue };
+    let found = (api.call_as_system_with_deadline(&request, DEADLINE_MS)).await?;
+    let is_foreign = |it: QueueOverride| {
+        it.paused && !(it.supervisor == SYSTEM && it.reason.starts_with(PAUSE_REASON))
+    };
+    let current = found.queue.and_then(|view| view.supervisor_override);
+    if current.is_some_and(is_foreign) {
+        return Ok("stays paused, because a supervisor paused it");
+    }
+    let request = ResumeQueueRequest {
+        queue: request.queue,
+        request_id: service.context.env.random.uuid(),
+        supervisor: SYSTEM.to_owned(),
+        reason: format!("end of the {PAUSE_REASON}{}", model::public_id(incident)),
+    };
+    match (api.call_as_system_with_deadline(&request, DEADLINE_MS)).await {
+        Ok(_) => Ok("was resumed"),
+        Err(refused) if refused.reason() == ErrorReason::QueueNotPaused => Ok("was not paused"),
+        Err(refused) => Err(refused),
+    }
+}

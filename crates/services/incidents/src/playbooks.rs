@@ -1,0 +1,243 @@
+//! The RPCs that store playbooks and apply them to incidents.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use proto_api::v1::{ErrorReason, Principal, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{field_invalid, no_routing_config, not_found, permission_denied, refusal};
+use requests::methods::Handlers;
+use requests::validate;
+use service_kit::{CONTROL_GROUP, Entity, Order, Scan, Stored, Transaction, principal};
+use types::routing_config::{Pool, RoutingConfig};
+
+use crate::Service;
+use crate::access::{check_names, controls_queue, queue_config};
+use crate::edit::Edit;
+use crate::handlers::too_many;
+use crate::model;
+use crate::stored::{PlaybookRecord, Step};
+use crate::v1::{self, IncidentState, Playbook};
+
+const PLAYBOOKS_MAX: usize = 100;
+const PAUSES_MAX: usize = 64;
+/// Maximum number of reinforcements, and of queues in each.
+const REINFORCEMENTS_MAX: usize = 16;
+// TEMP
+pub(crate) fn step_admitting(
+    rules: &types::routing_config::QueueConfig,
+    pool: Pool,
+) -> Option<usize> {
+    (0..=rules.overflow.len()).find(|step| rules.requirements_at(*step).iter().all(|it| !matches!(it, types::routing_config::Requirement::Pools(pools) if !pools.contains(&pool))))
+}
+// END
+
+impl Entity for PlaybookRecord {
+    const KIND: &'static str = "playbook";
+
+    fn id(&self) -> String {
+        let name = self.playbook.as_ref().map(|it| it.name.clone());
+        name.unwrap_or_default()
+    }
+}
+
+impl Playbook {
+    /// Returns the distinct overrides that the playbook sets.
+    pub(crate) fn steps(&self) -> Vec<Step> {
+        let mut all: BTreeSet<_> = self.pause_queues.iter().map(|it| (&**it, "")).collect();
+        for reinforcement in &self.reinforcements {
+            for queue in &reinforcement.queues {
+                all.extend(reinforcement.pools.iter().map(|pool| (&**queue, &**pool)));
+            }
+        }
+        let step = |(queue, pool): (&str, &str)| Step {
+            queue: queue.to_owned(),
+            pool: pool.to_owned(),
+            is_wanted: true,
+            is_done: false,
+        };
+        all.into_iter().map(step).collect()
+    }
+}
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
+    handlers.add::<v1::ListPlaybooksRequest>(|it, _, _| Box::pin(list(it)));
+    handlers.add::<v1::SetPlaybookRequest>(|it, request, call| Box::pin(set(it, request, call)));
+    handlers
+        .add::<v1::DeletePlaybookRequest>(|it, request, call| Box::pin(delete(it, request, call)));
+    handlers
+        .add::<v1::ApplyPlaybookRequest>(|it, request, call| Box::pin(apply(it, request, call)));
+}
+
+fn require_control(caller: &Principal, playbook: Option<&Playbook>) -> Result<(), Refusal> {
+    let steps = playbook.map(Playbook::steps).unwrap_or_default();
+    match steps.iter().all(|it| controls_queue(caller, &it.queue)) {
+        true => Ok(()),
+        false => Err(permission_denied(
+            "the playbook affects a queue that you do not supervise at every site",
+        )),
+    }
+}
+
+async fn read(
+    service: &Service,
+    caller: &Principal,
+    name: &str,
+) -> Result<Option<Stored<PlaybookRecord>>, Refusal> {
+    validate::name("name", name)?;
+    let store = &service.context.store;
+    let found = store.get::<PlaybookRecord>(CONTROL_GROUP, name).await?;
+    let playbook = found.as_ref().and_then(|it| it.value.playbook.as_ref());
+    require_control(caller, playbook)?;
+    Ok(found)
+}
+
+/// Returns a playbook that is within the caller's limits, or `None` if `name` is empty.
+pub(crate) async fn find(
+    service: &Service,
+    caller: &Principal,
+    name: &str,
+) -> Result<Option<Playbook>, Refusal> {
+    if name.is_empty() {
+        return Ok(None);
+    }
+    let found = read(service, caller, name).await?;
+    let found = found.ok_or_else(|| not_found(PlaybookRecord::KIND, name))?;
+    Ok(found.value.playbook)
+}
+
+/// Replaces the playbook of an open incident.
+pub(crate) async fn replace(
+    service: &Service,
+    edit: &mut Edit,
+    caller: &Principal,
+    name: &str,
+) -> Result<(), Refusal> {
+    require_control(caller, edit.record.playbook.as_ref())?;
+    edit.set_playbook(find(service, caller, name).await?);
+    edit.check_steps()
+}
+
+fn all() -> Scan {
+    Scan::prefix(PlaybookRecord::KIND, Order::Id, "")
+}
+
+async fn list(service: &Service) -> Result<v1::ListPlaybooksResponse, Refusal> {
+    let (mut scan, mut playbooks) = (all(), Vec::new());
+    loop {
+        let page = service.scan_control::<PlaybookRecord>(scan.clone()).await?;
+        playbooks.extend(page.items.into_iter().map(|found| Playbook {
+            revision: found.revision,
+            ..found.value.playbook.unwrap_or_default()
+        }));
+        if page.next_cursor.is_empty() {
+            return Ok(v1::ListPlaybooksResponse { playbooks });
+        }
+        scan.cursor = page.next_cursor;
+    }
+}
+
+fn check(playbook: &Playbook, config: &RoutingConfig) -> Result<(), Refusal> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    if !(1..=64).contains(&playbook.name.len()) || !playbook.name.bytes().all(is_allowed) {
+        let problem = "must be 1 to 64 letters, digits, hyphens and underscores";
+        return Err(field_invalid("playbook.name", problem));
+    }
+    validate::max_bytes("playbook.description", &playbook.description, 1_024)?;
+    let is_queue = |queue: &str| queue_config(config, queue).is_some();
+    let is_pool = |pool: &str| Pool::from_name(pool).is_some_and(|it| it != Pool::Frontline);
+    let pauses = ("playbook.pause_queues", &*playbook.pause_queues);
+    check_names(pauses, PAUSES_MAX, is_queue)?;
+    let invalid = |problem: String| Err(field_invalid("playbook.reinforcements", problem));
+    if playbook.reinforcements.len() > REINFORCEMENTS_MAX {
+        return invalid(format!("has more than {REINFORCEMENTS_MAX} entries"));
+    }
+    for v1::Reinforcement { queues, pools } in &playbook.reinforcements {
+        if queues.is_empty() || pools.is_empty() {
+            return invalid("needs a queue and a pool in every entry".to_owned());
+        }
+        let field = "playbook.reinforcements.queues";
+        check_names((field, queues), REINFORCEMENTS_MAX, is_queue)?;
+        check_names(("playbook.reinforcements.pools", pools), 3, is_pool)?;
+    }
+    for Step { queue, pool, .. } in playbook.steps() {
+        let both = queue_config(config, &queue).zip(Pool::from_name(&pool));
+        if both.is_some_and(|(rules, pool)| step_admitting(rules, pool).is_none()) {
+            return invalid(format!(
+                "needs an overflow step of the queue {queue} that admits the pool {pool}; add one to the routing configuration"
+            ));
+        }
+    }
+    Ok(())
+}
+
+async fn set(
+    service: &Service,
+    request: &v1::SetPlaybookRequest,
+    call: &ForwardCall,
+) -> Result<v1::SetPlaybookResponse, Refusal> {
+    let (store, caller) = (&service.context.store, principal(call)?);
+    let playbook = request.playbook.as_ref();
+    let playbook = playbook.ok_or_else(|| field_invalid("playbook", "is required"))?;
+    let rule = || async {
+        let config = service.context.cluster.routing_config();
+        check(playbook, &*config.ok_or_else(no_routing_config)?)?;
+        require_control(caller, Some(playbook))?;
+        let found = read(service, caller, &playbook.name).await?;
+        if found.as_ref().map_or(0, |found| found.revision) != playbook.revision {
+            let message = "the playbook has changed since it was read; read it again";
+            return Err(refusal(ErrorReason::Conflict, message));
+        }
+        if found.is_none() && list(service).await?.playbooks.len() >= PLAYBOOKS_MAX {
+            return Err(too_many("playbooks", PLAYBOOKS_MAX));
+        }
+        let playbook = Some(playbook.clone());
+        let mut writes = Transaction::default();
+        writes.create_or_update(found.as_ref(), &PlaybookRecord { playbook });
+        Ok((writes, v1::SetPlaybookResponse {}))
+    };
+    (store.write(call, (CONTROL_GROUP, &request.request_id), rule)).await
+}
+
+async fn delete(
+    service: &Service,
+    request: &v1::DeletePlaybookRequest,
+    call: &ForwardCall,
+) -> Result<v1::DeletePlaybookResponse, Refusal> {
+    let (store, name) = (&service.context.store, &request.name);
+    let rule = || async {
+        let found = read(service, principal(call)?, name).await?;
+        let found = found.ok_or_else(|| not_found(PlaybookRecord::KIND, name))?;
+        for record in model::active(store).await? {
+            if record.state() == IncidentState::Scheduled && record.details().playbook == *name {
+                let id = model::public_id(record.number);
+                let message = format!("the scheduled incident {id} needs the playbook {name}");
+                return Err(refusal(ErrorReason::NotAllowed, message));
+            }
+        }
+        let mut writes = Transaction::default();
+        (writes.require_unchanged(&found)).delete::<PlaybookRecord>(name);
+        Ok((writes, v1::DeletePlaybookResponse {}))
+    };
+    (store.write(call, (CONTROL_GROUP, &request.request_id), rule)).await
+}
+
+async fn apply(
+    service: &Service,
+    request: &v1::ApplyPlaybookRequest,
+    call: &ForwardCall,
+) -> Result<v1::ApplyPlaybookResponse, Refusal> {
+    let rule = || async {
+        let mut edit = service.manage(&request.incident_id, call).await?;
+        if !edit.record.is_open() {
+            return Err(edit.wrong_state("only an open incident can apply a playbook"));
+        }
+        replace(service, &mut edit, principal(call)?, &request.name).await?;
+        edit.record.details.get_or_insert_default().playbook = request.name.clone();
+        edit.record.revision += 1;
+        edit.emit("updated");
+        Ok((edit.finish(), v1::ApplyPlaybookResponse {}))
+    };
+    let target = (CONTROL_GROUP, &*request.request_id);
+    service.context.store.write(call, target, rule).await
+}

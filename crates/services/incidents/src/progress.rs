@@ -1,0 +1,109 @@
+//! The incident's timer: opens and resolves it on schedule, does its background work, and deletes
+//! it after the retention period.
+
+use std::sync::Arc;
+
+use proto_api::v1::Refusal;
+use records::Record;
+use service_kit::{CONTROL_GROUP, Entity, Stored, Timer, Transaction};
+
+use crate::edit::Edit;
+use crate::model::{self, part_id};
+use crate::stored::{EntryRecord, IncidentRecord, ScriptRecord, Step};
+use crate::v1::IncidentState;
+use crate::{Service, affected, follow_up, overrides};
+
+/// The delay before work that failed is tried again, in milliseconds.
+const RETRY_MS: u64 = 5_000;
+
+pub(crate) struct IncidentTimer(pub(crate) Arc<Service>);
+
+#[async_trait::async_trait]
+impl Timer for IncidentTimer {
+    fn kind(&self) -> &'static str {
+        IncidentRecord::KIND
+    }
+
+    /// Lets one incident at a time pause or resume queues, because incidents share their pauses.
+    fn admits(&self, due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
+        let changes_pauses = |record: &Record| {
+            let is_pending = |step: &Step| step.is_pause() && !step.is_done;
+            let found = Stored::<IncidentRecord>::decode(record);
+            found.is_ok_and(|found| found.value.steps.iter().any(is_pending))
+        };
+        !changes_pauses(due) || running.filter(|it| changes_pauses(it)).count() == 0
+    }
+
+    async fn fire(&self, _group: u32, due: &Record) -> Result<(), Refusal> {
+        let service = &*self.0;
+        let store = &service.context.store;
+        // A former leader's replica may be stale, and must not act on the cells.
+        let number = Stored::<IncidentRecord>::decode(due)?.value.number;
+        let found = model::read(store, number).await?;
+        if found.revision != due.revision {
+            return Ok(());
+        }
+        let deadline_ms = found.value.deadline_ms();
+        let writes = match deadline_ms.is_some_and(|at_ms| at_ms <= service.now_ms()) {
+            true => meet_deadline(service, found).await?,
+            false => work(service, &found.value).await?,
+        };
+        store.commit(CONTROL_GROUP, writes).await.map(drop)
+    }
+}
+
+async fn meet_deadline(
+    service: &Service,
+    found: Stored<IncidentRecord>,
+) -> Result<Transaction, Refusal> {
+    let mut edit = Edit::of(service, found, None);
+    match edit.record.state() {
+        IncidentState::Scheduled => edit.open(&service.context.store, "As scheduled.").await?,
+        IncidentState::Open => edit.resolve("The scheduled end was reached."),
+        _ => {
+            let (record, mut writes) = (edit.record, edit.writes);
+            for position in 1..=record.entries {
+                writes.delete::<EntryRecord>(&part_id(record.number, position));
+            }
+            for version in 1..=record.scripts {
+                writes.delete::<ScriptRecord>(&part_id(record.number, version));
+            }
+            writes.delete::<IncidentRecord>(&record.id());
+            return Ok(writes);
+        }
+    }
+    Ok(edit.finish())
+}
+
+/// Does one round of background work, and returns the writes that record its progress.
+async fn work(service: &Service, before: &IncidentRecord) -> Result<Transaction, Refusal> {
+    let (done, sweep, is_mailed) = futures::future::join3(
+        overrides::run(service, before.number, &before.steps),
+        affected::sweep(service, before),
+        follow_up::distribute(service, before),
+    )
+    .await;
+    // Staff may have changed the incident meanwhile.
+    let found = model::read(&service.context.store, before.number).await?;
+    let mut edit = Edit::of(service, found, None);
+    let is_rescheduled = edit.record.work_wall_ms != before.work_wall_ms;
+    for (step, line) in done {
+        let steps = &mut edit.record.steps;
+        match steps.iter().position(|current| *current == step) {
+            Some(at) if step.is_wanted => steps[at].is_done = true,
+            Some(at) => drop(steps.remove(at)),
+            None => continue,
+        }
+        edit.log("playbook_step", line);
+    }
+    let mut can_continue = is_rescheduled;
+    if let Ok(next) = sweep
+        && edit.record.sweep == before.sweep
+    {
+        can_continue |= next.as_ref().is_some_and(|it| !it.page_token.is_empty());
+        edit.record.sweep = next;
+    }
+    edit.record.is_follow_up_pending &= !is_mailed;
+    edit.record.work_wall_ms = edit.now_ms + if can_continue { 0 } else { RETRY_MS };
+    Ok(edit.finish())
+}
