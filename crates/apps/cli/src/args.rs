@@ -12,6 +12,7 @@ mod credentials;
 mod customer;
 mod desk;
 mod hotline;
+mod incident;
 mod keys;
 mod login;
 mod replay;
@@ -43,6 +44,7 @@ pub use credentials::{
 };
 pub use customer::{CrmArgs, CustomerArgs, CustomerCommand, DetailsArgs, IdentityArg};
 pub use desk::{CannedReplyArgs, CannedReplyCommand, TagArgs, TeamChatArgs, TeamChatCommand};
+pub use incident::{IncidentArgs, IncidentCommand, IncidentDetailsArgs, IncidentKindArg, IncidentReadArgs, IncidentWriteArgs, PlaybookArgs, PlaybookCommand, PlaybookSetArgs, SeverityArg};
 pub use keys::{JoinTokenArgs, KeyArgs, KeyCommand, TokenArgs, TokenCommand};
 pub use login::{ContextArgs, ContextCommand, LoginArgs, LogoutArgs, WhoamiArgs};
 pub use replay::{ReplayArgs, ReplaySpeed};
@@ -164,6 +166,10 @@ pub enum Command {
     Layout(LayoutArgs),
     /// Run a failover drill and measure its impact.
     Drill(DrillArgs),
+    /// Open, resolve and review incidents.
+    Incident(IncidentArgs),
+    /// Prepare measures for incidents, and apply them.
+    Playbook(PlaybookArgs),
     /// Inspect cell replicas and recover a cell that has stopped.
     Cell(CellArgs),
     /// Replay recorded conversations through a cluster and verify the stored transcripts.
@@ -635,7 +641,7 @@ mod tests {
             .collect();
         let expected = "dev init serve join token key recover login logout whoami context user \
          api-key secret status verify preflight routing intents wallboard queue agent shift \
-         conversation customer canned-reply attachment team-chat site node spool layout drill cell replay widget hotline callback webhook event config \
+         conversation customer canned-reply attachment team-chat site node spool layout drill incident playbook cell replay widget hotline callback webhook event config \
          log whatif report audit support-bundle completion man version";
         assert_eq!(names.join(" "), expected);
     }

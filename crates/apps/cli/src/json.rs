@@ -18,6 +18,7 @@ const SCHEMAS: &[&Schema] = &[
     &audit::v1::SCHEMA,
     &webhooks::v1::SCHEMA,
     &wallboard::v1::SCHEMA,
+    &incidents::v1::SCHEMA,
     &team_chat::v1::SCHEMA,
     &desk::v1::SCHEMA,
     &attachments::v1::SCHEMA,

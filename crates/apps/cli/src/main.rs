@@ -26,6 +26,7 @@ mod drill;
 mod error;
 mod event;
 mod hotline;
+mod incident;
 mod intents;
 mod json;
 mod keys;
@@ -36,6 +37,7 @@ mod login;
 mod man;
 mod node;
 mod permissions;
+mod playbook;
 mod prefix;
 mod queue;
 #[cfg(test)]
@@ -189,6 +191,8 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
         Command::Spool(args) => spool::run(args, terminal).await,
         Command::Layout(args) => layout::run(args, terminal).await,
         Command::Drill(args) => drill::run(args, terminal).await,
+        Command::Incident(args) => incident::run(args, terminal).await,
+        Command::Playbook(args) => playbook::run(args).await,
         Command::Cell(args) => cell::run(args, terminal).await,
         Command::Replay(args) => replay::run(args, terminal).await,
         Command::Attachment(args) => attachment::run(args).await,

@@ -75,7 +75,7 @@ impl Entity for Sighting {
     }
 
     fn due_at_ms(&self) -> u64 {
-        self.wall_ms + if self.moved { MOVE_DELAY_MS } else { 1 }
+        self.wall_ms + if self.moved { MOVE_DELAY_MS } else { 0 }
     }
 
     fn expires_at_ms(&self) -> u64 {
@@ -148,7 +148,11 @@ impl Timer for SightingTimer {
     }
 }
 
-async fn conversation(service: &Service, id: &str) -> Result<Option<ConversationSummary>, Refusal> {
+/// Returns a conversation, or `None` if it does not exist.
+pub(crate) async fn conversation(
+    service: &Service,
+    id: &str,
+) -> Result<Option<ConversationSummary>, Refusal> {
     let request = GetConversationRequest {
         conversation_id: id.to_owned(),
     };

@@ -2,7 +2,7 @@
 //!
 //! Invariant: the record, its timeline entries and its events commit in one transaction.
 
-use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
+use proto_api::v1::{ErrorReason, Principal, Refusal};
 use requests::errors::refusal;
 use service_kit::{CONTROL_GROUP, Entity, Event, Store, Stored, Transaction};
 
@@ -66,17 +66,12 @@ impl Edit {
         writes: Transaction,
         caller: Option<&Principal>,
     ) -> Self {
-        let principal = match caller {
-            Some(key) if key.role() == Role::Integration => format!("key:{}", key.name),
-            Some(user) => format!("user:{}", user.name),
-            None => SYSTEM.to_owned(),
-        };
         Self {
             record,
             writes,
             now_ms: service.now_ms(),
             by: caller.map_or(SYSTEM, |caller| &caller.name).to_owned(),
-            principal,
+            principal: caller.map_or_else(|| SYSTEM.to_owned(), Principal::label),
         }
     }
 
@@ -171,7 +166,9 @@ impl Edit {
     pub(crate) fn start_sweep(&mut self) {
         self.record.sweep = Some(Sweep {
             revision: self.record.revision,
-            ..Sweep::default()
+            page_token: String::new(),
+            // A second pass finds the conversations that opened before their cell knew the incident.
+            is_incomplete: true,
         });
         self.record.work_wall_ms = self.now_ms;
     }

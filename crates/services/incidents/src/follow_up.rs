@@ -77,7 +77,6 @@ impl Timer for MailingTimer {
         let compensation = mailing.follow_up.clone().unwrap_or_default().compensation;
         let (mut writes, mut at_ms) = (Transaction::default(), self.0.now_ms());
         for found in &page.items {
-            at_ms += SPACING_MS;
             let scheduled = Affected {
                 follow_up: FollowUpState::Pending.into(),
                 compensation: compensation.clone(),
@@ -85,6 +84,7 @@ impl Timer for MailingTimer {
                 ..found.value.clone()
             };
             writes.update(found, &scheduled);
+            at_ms += SPACING_MS;
         }
         mailing.due_wall_ms = if page.next_cursor.is_empty() {
             0

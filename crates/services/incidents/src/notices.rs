@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message as _;
-use proto_api::v1::Refusal;
+use proto_api::v1::{Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::exhausted;
 use requests::methods::Handlers;
@@ -25,7 +25,7 @@ use crate::model::{self, contains};
 use crate::stored::IncidentRecord;
 use crate::texts::{self, LANGUAGES};
 use crate::v1::{self, AlternativeChannel, CustomerNotice, IncidentKind};
-use crate::{DAY_MS, Service};
+use crate::{DAY_MS, Service, affected, promptly};
 
 /// How long a call waits for a change, in milliseconds.
 const WAIT_MS: u64 = 8_000;
@@ -64,12 +64,25 @@ impl View {
         })
     }
 
-    fn for_widget(&self, request: &v1::WatchNoticesRequest) -> v1::WatchNoticesResponse {
+    /// Returns true if a notice depends on a conversation's queue.
+    fn has_queue_notice(&self) -> bool {
+        self.incidents.iter().any(|shown| {
+            let has_queues = shown.record.scope().is_some_and(|it| !it.queues.is_empty());
+            has_queues && shown.record.is_open() && !shown.notices.is_empty()
+        })
+    }
+
+    /// Returns a widget's notices. `queue` is that of its conversation, or empty.
+    fn for_widget(
+        &self,
+        request: &v1::WatchNoticesRequest,
+        queue: &str,
+    ) -> v1::WatchNoticesResponse {
         let (account, language) = (&request.account, texts::language_index(&request.language));
         let shown = self.incidents.iter().filter(|shown| {
-            let is_in_scope =
-                (shown.record).covers(self.config.as_deref(), account, &request.queue);
-            shown.record.is_open() && (is_in_scope || contains(&shown.fallback_accounts, account))
+            let covers = |queue| shown.record.covers(self.config.as_deref(), account, queue);
+            shown.record.is_open()
+                && (covers("") || covers(queue) || contains(&shown.fallback_accounts, account))
         });
         let notices = shown.filter_map(|shown| shown.notices.get(language).cloned());
         let mut response = v1::WatchNoticesResponse {
@@ -218,13 +231,29 @@ pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
     });
 }
 
+/// Returns the queue of the request's conversation if the caller is its customer. All other callers
+/// receive the same notices as they would without a conversation.
+async fn own_queue(
+    service: &Service,
+    request: &v1::WatchNoticesRequest,
+    call: &ForwardCall,
+) -> Option<String> {
+    let caller = call.principal.as_deref()?;
+    if caller.role() != Role::Customer || request.conversation_id.is_empty() {
+        return None;
+    }
+    let found = promptly(affected::conversation(service, &request.conversation_id));
+    let found = found.await.ok()??;
+    (found.account == caller.account && found.customer == caller.name).then_some(found.queue)
+}
+
 async fn wait(
     service: &Service,
     request: &v1::WatchNoticesRequest,
     call: &ForwardCall,
 ) -> Result<v1::WatchNoticesResponse, Refusal> {
     validate::name("account", &request.account)?;
-    validate::name_or_empty("queue", &request.queue)?;
+    validate::name_or_empty("conversation_id", &request.conversation_id)?;
     validate::name_or_empty("language", &request.language)?;
     validate::name_or_empty("version", &request.version)?;
     let wait_ms = match call.deadline_ms {
@@ -232,10 +261,13 @@ async fn wait(
         deadline_ms => WAIT_MS.min(deadline_ms * 9 / 10),
     };
     let until = Instant::now() + Duration::from_millis(wait_ms);
-    let mut views = service.board.view.subscribe();
+    let (mut views, mut queue) = (service.board.view.subscribe(), None);
     loop {
         let view = views.borrow_and_update().clone();
-        let response = view.for_widget(request);
+        if queue.is_none() && view.has_queue_notice() {
+            queue = Some(own_queue(service, request, call).await.unwrap_or_default());
+        }
+        let response = view.for_widget(request, queue.as_deref().unwrap_or_default());
         if response.version != request.version {
             return Ok(response);
         }

@@ -1,1 +1,713 @@
-//! Tests.
+//! Tests of `IncidentService`, on in-memory stores with a fake engine and fake channels.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::Config;
+use parking_lot::Mutex;
+use platform::memory::ManualClock;
+use ports::RecordReplica as _;
+use proto_api::rpc::{Rpc, decode_response};
+use proto_api::v1 as engine;
+use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{quorum_lost, refusal};
+use requests::methods::{Dispatch, Handlers, MethodTable};
+use service_kit::testing::{FixedStaff, MemoryStore, context, serve_api};
+use service_kit::{
+    Address, ChannelInfo, Channels, ClusterNode, ClusterView, CustomerProfile, Customers,
+    DataSubject, Dispatcher, Event, Registry, Runner, ServiceContext, Snapshot,
+};
+use tokio::time::{Instant, sleep};
+use types::routing_config::{Pool, Requirement, RoutingConfig};
+
+use crate::DAY_MS;
+use crate::stored::{EntryRecord, ReinforcementRecord};
+use crate::texts::Texts;
+use crate::v1::*;
+
+const STAFF: FixedStaff = FixedStaff(&[
+    ("grace-miller", Role::Agent),
+    ("li-wei", Role::Agent),
+    ("sue", Role::Supervisor),
+]);
+const QUEUE: &str = "travel-en";
+
+/// The engine, the channels and the nodes, as a test arranges and observes them.
+#[derive(Default)]
+struct World {
+    conversations: Vec<engine::ConversationSummary>,
+    pauses: BTreeMap<String, engine::QueueOverride>,
+    notices: Vec<(String, String)>,
+    down: BTreeSet<&'static str>,
+    sent: Vec<(String, String)>,
+    nodes: Vec<ClusterNode>,
+}
+
+struct Fake(Mutex<World>, Arc<RoutingConfig>);
+
+fn address(account: &str, customer: &str) -> Address {
+    Address {
+        account: account.to_owned(),
+        customer: customer.to_owned(),
+    }
+}
+
+#[async_trait::async_trait]
+impl Channels for Fake {
+    fn info(&self, account: &str) -> Option<ChannelInfo> {
+        account.starts_with("mail").then(|| ChannelInfo {
+            display_name: account.to_uppercase(),
+            public_address: String::new(),
+            hotline: "555".to_owned(),
+            fallback_accounts: vec!["mail-de".to_owned(), "web-de".to_owned()],
+            is_down: self.0.lock().down.contains(account),
+        })
+    }
+
+    async fn send(&self, to: &Address, _key: &str, text: &str) -> Result<(), Refusal> {
+        let info = self.info(&to.account);
+        if (info.ok_or_else(|| refusal(ErrorReason::NotAllowed, "no adapter"))?).is_down {
+            return Err(quorum_lost());
+        }
+        let sent = (to.customer.clone(), text.to_owned());
+        self.0.lock().sent.push(sent);
+        Ok(())
+    }
+
+    async fn reply_at(&self, _conversation_id: &str, _to: &Address) -> Result<(), Refusal> {
+        Ok(())
+    }
+}
+
+/// Knows one person, who is `zoe` on the web and `zoe@` by email.
+#[async_trait::async_trait]
+impl Customers for Fake {
+    async fn find(&self, identity: &Address) -> Result<Option<CustomerProfile>, Refusal> {
+        let mut verified = vec![address("web-us", "zoe"), address("mail-us", "zoe@")];
+        verified.retain(|other| other != identity);
+        Ok((verified.len() == 1).then(|| CustomerProfile {
+            verified,
+            ..CustomerProfile::default()
+        }))
+    }
+}
+
+impl ClusterView for Fake {
+    fn routing_config(&self) -> Option<Arc<RoutingConfig>> {
+        Some(self.1.clone())
+    }
+
+    fn first_cell(&self) -> Option<u32> {
+        Some(1)
+    }
+
+    fn cell_for_customer(&self, _account: &str, _customer: &str) -> Result<u32, Refusal> {
+        Ok(1)
+    }
+
+    fn previous_cells(&self, _account: &str) -> Vec<u32> {
+        Vec::new()
+    }
+
+    fn nodes(&self) -> Vec<ClusterNode> {
+        self.0.lock().nodes.clone()
+    }
+}
+
+fn declare_conversations(handlers: &mut Handlers<Arc<Fake>>) {
+    handlers.add::<engine::ListConversationsRequest>(|fake, _, _| {
+        Box::pin(std::future::ready(Ok(engine::ListConversationsResponse {
+            conversations: fake.0.lock().conversations.clone(),
+            ..Default::default()
+        })))
+    });
+    handlers.add::<engine::GetConversationRequest>(|fake, request, _| {
+        let mut all = fake.0.lock().conversations.clone().into_iter();
+        Box::pin(std::future::ready(Ok(engine::GetConversationResponse {
+            conversation: all.find(|it| it.conversation_id == request.conversation_id),
+            ..Default::default()
+        })))
+    });
+    handlers.add::<engine::PostNoticeRequest>(|fake, request, _| {
+        let notice = (request.conversation_id.clone(), request.text.clone());
+        fake.0.lock().notices.push(notice);
+        Box::pin(async { Ok(Default::default()) })
+    });
+}
+
+fn paused_by(supervisor: &str, reason: &str) -> engine::QueueOverride {
+    engine::QueueOverride {
+        paused: true,
+        supervisor: supervisor.to_owned(),
+        reason: reason.to_owned(),
+        ..Default::default()
+    }
+}
+
+fn declare_queues(handlers: &mut Handlers<Arc<Fake>>) {
+    handlers.add::<engine::PauseQueueRequest>(|fake, request, _| {
+        let pause = paused_by(&request.supervisor, &request.reason);
+        let mut world = fake.0.lock();
+        let result = match *world
+            .pauses
+            .entry(request.queue.clone())
+            .or_insert(pause.clone())
+            == pause
+        {
+            true => Ok(Default::default()),
+            false => Err(refusal(ErrorReason::QueuePaused, "paused")),
+        };
+        Box::pin(std::future::ready(result))
+    });
+    handlers.add::<engine::ResumeQueueRequest>(|fake, request, _| {
+        fake.0.lock().pauses.remove(&request.queue);
+        Box::pin(async { Ok(Default::default()) })
+    });
+    handlers.add::<engine::GetQueueRequest>(|fake, request, _| {
+        Box::pin(std::future::ready(Ok(engine::GetQueueResponse {
+            queue: Some(engine::QueueView {
+                supervisor_override: fake.0.lock().pauses.get(&request.queue).cloned(),
+                ..Default::default()
+            }),
+            ..Default::default()
+        })))
+    });
+}
+
+struct Fixture {
+    context: ServiceContext,
+    memory: Arc<MemoryStore>,
+    clock: ManualClock,
+    methods: MethodTable,
+    fake: Arc<Fake>,
+    _engine: Arc<dyn Dispatcher>,
+}
+
+impl Fixture {
+    fn start() -> Self {
+        let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+        env.clock = Arc::new(clock.clone());
+        let (mut context, memory) = context(env, Config::default());
+        let mut routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+        let (_, rules) = (routing.queues.iter_mut().find(|it| it.0.as_str() == QUEUE)).unwrap();
+        rules.overflow[1].requires =
+            vec![Requirement::Pools([Pool::Frontline, Pool::Reserve].into())];
+        let fake = Arc::new(Fake(Mutex::default(), Arc::new(routing)));
+        context.cluster = fake.clone();
+        let (channels, customers): (Arc<dyn Channels>, Arc<dyn Customers>) =
+            (fake.clone(), fake.clone());
+        context.links.channels.set(&channels);
+        context.links.customers.set(&customers);
+        let mut registry = Registry::default();
+        crate::register(&context, &mut registry, Arc::new(STAFF));
+        Runner::start(&context, registry.workers, registry.timers);
+        let handlers = Handlers::new(&[declare_conversations, declare_queues]);
+        Self {
+            _engine: serve_api(&context, handlers, fake.clone()),
+            context,
+            memory,
+            clock,
+            methods: registry.methods,
+            fake,
+        }
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.context.env.clock.now_ms()
+    }
+
+    /// Advances the paused timers and the wall clock together.
+    async fn run_for(&self, seconds: u64) {
+        for _ in 0..seconds {
+            self.clock.advance_ms(1_000);
+            sleep(Duration::from_secs(1)).await;
+        }
+    }
+
+    async fn call_as<R: Rpc>(
+        &self,
+        caller: Principal,
+        mut request: R,
+    ) -> Result<R::Response, Refusal> {
+        let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
+            panic!("services run on the edge");
+        };
+        if let Some(request_id) = request.request_id_mut() {
+            *request_id = self.context.env.random.uuid();
+        }
+        let call = ForwardCall {
+            principal: Some(Box::new(caller)),
+            ..ForwardCall::new(&request)
+        };
+        decode_response(handlers.call(&call).await)
+    }
+
+    async fn ok<R: Rpc>(&self, request: R) -> R::Response {
+        self.call_as(STAFF.principal("sue"), request).await.unwrap()
+    }
+
+    async fn refused<R: Rpc>(&self, request: R) -> ErrorReason {
+        let result = self.call_as(STAFF.principal("sue"), request).await;
+        result.map(drop).unwrap_err().reason()
+    }
+
+    async fn open(&self, details: IncidentDetails) -> String {
+        let id = self.ok(open_request(details)).await.incident_id;
+        self.run_for(1).await;
+        id
+    }
+
+    async fn resolve(&self, id: &str) {
+        let request = ResolveIncidentRequest {
+            incident_id: id.to_owned(),
+            ..Default::default()
+        };
+        self.ok(request).await;
+        self.run_for(1).await;
+    }
+
+    async fn update(&self, change: impl FnOnce(&mut IncidentDetails)) {
+        let mut incident = self.incidents().await.remove(0);
+        change(incident.details.as_mut().unwrap());
+        let request = UpdateIncidentRequest {
+            request_id: String::new(),
+            incident_id: incident.incident_id,
+            details: incident.details,
+            revision: incident.revision,
+        };
+        self.ok(request.clone()).await;
+        assert_eq!(self.refused(request).await, ErrorReason::Conflict);
+        self.run_for(1).await;
+    }
+
+    async fn incidents(&self) -> Vec<Incident> {
+        self.ok(ListIncidentsRequest::default()).await.incidents
+    }
+
+    async fn states(&self) -> Vec<IncidentState> {
+        self.incidents().await.iter().map(Incident::state).collect()
+    }
+
+    async fn desk(&self, user: &str) -> Vec<Incident> {
+        let listed = self.call_as(STAFF.principal(user), ListDeskIncidentsRequest {});
+        listed.await.unwrap().incidents
+    }
+
+    async fn notices(&self, account: &str) -> Vec<CustomerNotice> {
+        self.ok(watch(account)).await.notices
+    }
+
+    async fn affected(&self) -> Vec<(String, FollowUpState)> {
+        let request = ListAffectedCustomersRequest {
+            incident_id: "INC-1".to_owned(),
+            ..Default::default()
+        };
+        let customers = self.ok(request).await.customers;
+        (customers
+            .iter()
+            .map(|it| (it.customer.clone(), it.follow_up())))
+        .collect()
+    }
+
+    async fn event(&self, group: usize, kind: &str, subject: &str) {
+        let event = Event {
+            kind: kind.to_owned(),
+            subject: subject.to_owned(),
+            data: vec![("queue".to_owned(), QUEUE.to_owned())],
+            ..Event::default()
+        };
+        self.memory.groups[group].append_event(event, self.now_ms());
+        self.run_for(1).await;
+    }
+
+    /// Adds a conversation that waits in [`QUEUE`].
+    fn wait(&self, id: &str, account: &str, customer: &str) {
+        let conversation = engine::ConversationSummary {
+            conversation_id: id.to_owned(),
+            state: engine::ConversationState::Queued.into(),
+            queue: QUEUE.to_owned(),
+            account: account.to_owned(),
+            customer: customer.to_owned(),
+            asynchronous: account.starts_with("mail"),
+            synthetic: customer == "probe",
+            ..Default::default()
+        };
+        self.fake.0.lock().conversations.push(conversation);
+    }
+
+    async fn add_playbook(&self) {
+        self.ok(playbook_request("reserve")).await;
+    }
+
+    fn paused(&self) -> Vec<String> {
+        self.fake.0.lock().pauses.keys().cloned().collect()
+    }
+
+    fn reinforcements(&self) -> [usize; 2] {
+        let records = |cell: usize| Snapshot(self.memory.groups[cell].records());
+        [1, 2].map(|cell| records(cell).all::<ReinforcementRecord>().unwrap().len())
+    }
+}
+
+fn texts(pairs: &[(&str, &str)]) -> Texts {
+    (pairs
+        .iter()
+        .map(|(key, text)| ((*key).to_owned(), (*text).to_owned())))
+    .collect()
+}
+
+fn details(queue: &str) -> IncidentDetails {
+    IncidentDetails {
+        title: "Secret | title".to_owned(),
+        kind: IncidentKind::PrCrisis.into(),
+        severity: Severity::Major.into(),
+        scope: Some(IncidentScope {
+            queues: vec![queue.to_owned()],
+            ..Default::default()
+        }),
+        notice: Some(Notice {
+            texts: texts(&[("en", "Delays"), ("de", "Verzögerungen")]),
+            ..Default::default()
+        }),
+        ..Default::default()
+    }
+}
+
+fn with_playbook() -> IncidentDetails {
+    IncidentDetails {
+        playbook: "peak".to_owned(),
+        ..details(QUEUE)
+    }
+}
+
+fn open_request(details: IncidentDetails) -> OpenIncidentRequest {
+    OpenIncidentRequest {
+        request_id: String::new(),
+        details: Some(details),
+    }
+}
+
+fn playbook_request(pool: &str) -> SetPlaybookRequest {
+    let playbook = Playbook {
+        name: "peak".to_owned(),
+        reinforcements: vec![Reinforcement {
+            queues: vec![QUEUE.to_owned()],
+            pools: vec![pool.to_owned()],
+        }],
+        pause_queues: vec!["city-zh".to_owned(), "leisure-en".to_owned()],
+        offer_callbacks: true,
+        ..Default::default()
+    };
+    SetPlaybookRequest {
+        request_id: String::new(),
+        playbook: Some(playbook),
+    }
+}
+
+fn watch(account: &str) -> WatchNoticesRequest {
+    WatchNoticesRequest {
+        account: account.to_owned(),
+        language: "de-DE".to_owned(),
+        ..Default::default()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn notice_reaches_a_thousand_waiting_widgets_in_scope_and_no_others() {
+    let it = Fixture::start();
+    let version = it.ok(watch("web-de")).await.version;
+    let start = Instant::now();
+    let wait = async |account: &str| {
+        let request = WatchNoticesRequest {
+            version: version.clone(),
+            ..watch(account)
+        };
+        (it.ok(request).await.notices, start.elapsed().as_secs())
+    };
+    let widgets = futures::future::join_all((0..1_000).map(|_| wait("web-de")));
+    let (shown, other, _) = tokio::join!(widgets, wait("web-us"), it.open(details("account-de")));
+    for (notices, seconds) in shown {
+        assert_eq!((&*notices[0].text, seconds), ("Verzögerungen", 0));
+        assert_eq!(notices[0].kind(), IncidentKind::Unspecified);
+    }
+    assert_eq!(other, (vec![], 8));
+    it.resolve("INC-1").await;
+    it.memory.groups[0].set_quorum(false);
+    assert_eq!(it.notices("web-de").await, []);
+    assert_eq!(
+        it.ok(GetStatusPageRequest::default()).await.notices.len(),
+        1
+    );
+    assert_eq!(it.states().await, [IncidentState::Resolved]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_its_customer_sees_the_notice_of_a_conversation() {
+    let it = Fixture::start();
+    it.wait("c1-1", "web-us", "zoe");
+    it.open(details(QUEUE)).await;
+    for (name, expected) in [("zoe", 1), ("eve", 0)] {
+        let customer = Principal {
+            role: Role::Customer.into(),
+            name: name.to_owned(),
+            account: "web-us".to_owned(),
+            ..Default::default()
+        };
+        let request = WatchNoticesRequest {
+            conversation_id: "c1-1".to_owned(),
+            ..watch("web-us")
+        };
+        let response = it.call_as(customer, request).await.unwrap();
+        assert_eq!(response.notices.len(), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn report_and_script_take_effect_only_once_a_supervisor_agrees() {
+    let it = Fixture::start();
+    let (grace, report) = (STAFF.principal("grace-miller"), details("account-en"));
+    it.call_as(grace.clone(), open_request(report))
+        .await
+        .unwrap();
+    it.run_for(1).await;
+    assert_eq!(it.desk("sue").await.len(), 1);
+    assert!(it.desk("grace-miller").await.is_empty() && it.notices("web-us").await.is_empty());
+    it.update(|_| ()).await;
+    assert_eq!(it.notices("web-us").await.len(), 1);
+    let propose = ProposeScriptRequest {
+        incident_id: "INC-1".to_owned(),
+        texts: texts(&[("en", "Apologize.")]),
+        ..Default::default()
+    };
+    let version = it.call_as(grace, propose).await.unwrap().version;
+    assert_eq!(it.desk("grace-miller").await[0].script, None);
+    let approve = ApproveScriptRequest {
+        request_id: String::new(),
+        incident_id: "INC-1".to_owned(),
+        version,
+    };
+    it.ok(approve).await;
+    let script = it.desk("grace-miller").await.remove(0).script.unwrap();
+    assert_eq!(
+        (&*script.author, &*script.approved_by),
+        ("grace-miller", "sue")
+    );
+    assert_eq!(it.desk("li-wei").await, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn invalid_input_and_exceeded_limits_change_nothing() {
+    let it = Fixture::start();
+    let changes: [fn(&mut IncidentDetails); 5] = [
+        |it| it.title.clear(),
+        |it| it.scope = details("nowhere").scope,
+        |it| it.responders = vec!["unknown".to_owned()],
+        |it| it.notice.as_mut().unwrap().texts = texts(&[("fr", "Retards")]),
+        |it| it.notice.as_mut().unwrap().announcement_uri = "sip:a\r\nVia: b".to_owned(),
+    ];
+    for change in changes {
+        let mut invalid = details(QUEUE);
+        change(&mut invalid);
+        assert_eq!(
+            it.refused(open_request(invalid)).await,
+            ErrorReason::FieldInvalid
+        );
+    }
+    let not_admitted = it.refused(playbook_request("outsourcer")).await;
+    assert_eq!(not_admitted, ErrorReason::FieldInvalid);
+    it.add_playbook().await;
+    let limited = Principal {
+        queues: vec![QUEUE.to_owned()],
+        ..STAFF.principal("sue")
+    };
+    for excessive in [details("city-zh"), with_playbook()] {
+        let refused = it.call_as(limited.clone(), open_request(excessive)).await;
+        assert_eq!(refused.unwrap_err().reason(), ErrorReason::PermissionDenied);
+    }
+    assert_eq!(it.states().await, []);
+    it.call_as(limited, open_request(details(QUEUE)))
+        .await
+        .unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn flapping_channel_has_one_incident_that_keeps_its_edits() {
+    let it = Fixture::start();
+    it.add_playbook().await;
+    it.fake.0.lock().down = ["mail-us", "mail-de"].into();
+    it.event(0, "channel.down", "mail-us").await;
+    let notice = it.notices("web-de").await.remove(0);
+    assert_eq!(
+        (&*notice.down_channel, &*notice.hotline),
+        ("MAIL-US", "555")
+    );
+    assert_eq!(notice.alternatives, [AlternativeChannel::default()]);
+    assert_eq!(it.notices("web-cn").await, []);
+    it.update(|details| details.playbook = "peak".to_owned())
+        .await;
+    for (kind, state, pauses) in [
+        ("channel.up", IncidentState::Resolved, 0),
+        ("channel.down", IncidentState::Open, 2),
+        ("channel.up", IncidentState::Resolved, 0),
+    ] {
+        it.event(0, kind, "mail-us").await;
+        assert_eq!(
+            (it.states().await, it.paused().len()),
+            (vec![state], pauses)
+        );
+    }
+    it.clock.advance_ms(DAY_MS);
+    it.event(0, "channel.down", "mail-us").await;
+    assert_eq!(
+        it.states().await,
+        [IncidentState::Open, IncidentState::Resolved]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn unreachable_site_has_an_incident_unless_it_is_drained() {
+    let it = Fixture::start();
+    let node = |site: &str, is_reachable, is_drained| ClusterNode {
+        site: site.to_owned(),
+        is_reachable,
+        is_drained,
+        ..Default::default()
+    };
+    let healthy = [
+        node("fra", true, false),
+        node("fra", false, false),
+        node("iad", false, true),
+    ];
+    it.fake.0.lock().nodes = healthy.into();
+    it.run_for(20).await;
+    assert_eq!(it.memory.groups[0].records().revision(), 0);
+    it.fake.0.lock().nodes[0].is_reachable = false;
+    it.run_for(9).await;
+    assert_eq!(it.states().await, []);
+    it.run_for(4).await;
+    assert_eq!(it.incidents().await[0].down_site, "fra");
+    it.fake.0.lock().nodes[1].is_reachable = true;
+    it.run_for(13).await;
+    assert_eq!(it.states().await, [IncidentState::Resolved]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn undo_spares_the_overrides_of_supervisors_and_other_incidents() {
+    let it = Fixture::start();
+    it.add_playbook().await;
+    (it.fake.0.lock().pauses).insert("city-zh".to_owned(), paused_by("sue", "drill"));
+    let (first, second) = (
+        it.open(with_playbook()).await,
+        it.open(with_playbook()).await,
+    );
+    let link = it.context.links.incidents.get().unwrap();
+    assert!(link.offers_callback("web-us", QUEUE) && !link.offers_callback("web-us", ""));
+    it.resolve(&first).await;
+    assert_eq!((it.paused().len(), it.reinforcements()), (2, [1, 1]));
+    it.memory.groups[2].set_quorum(false);
+    it.resolve(&second).await;
+    assert_eq!(
+        (it.paused(), it.reinforcements()),
+        (vec!["city-zh".to_owned()], [0, 1])
+    );
+    it.memory.groups[2].set_quorum(true);
+    it.run_for(6).await;
+    assert_eq!(it.reinforcements(), [0, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn scheduled_incident_opens_resolves_and_expires_by_itself() {
+    let it = Fixture::start();
+    it.add_playbook().await;
+    let scheduled = IncidentDetails {
+        starts_wall_ms: it.now_ms() + DAY_MS,
+        ends_wall_ms: it.now_ms() + 2 * DAY_MS,
+        ..with_playbook()
+    };
+    it.open(scheduled).await;
+    for (state, pauses) in [
+        (IncidentState::Scheduled, 0),
+        (IncidentState::Open, 2),
+        (IncidentState::Resolved, 0),
+    ] {
+        assert_eq!(
+            (it.states().await, it.paused().len()),
+            (vec![state], pauses)
+        );
+        it.clock.advance_ms(DAY_MS);
+        it.run_for(1).await;
+    }
+    it.clock.advance_ms(365 * DAY_MS);
+    it.run_for(1).await;
+    let entries = it.context.store.local_control().all::<EntryRecord>();
+    assert_eq!((it.states().await, entries.unwrap()), (vec![], vec![]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_affected_customer_has_one_notice_and_one_follow_up() {
+    let it = Fixture::start();
+    it.fake.0.lock().down.insert("mail-de");
+    it.wait("c1-1", "mail-us", "zoe@");
+    it.wait("c1-2", "web-us", "zoe");
+    it.wait("c1-3", "mail-us", "probe");
+    it.wait("c2-1", "mail-de", "max@");
+    it.open(details(QUEUE)).await;
+    it.run_for(6).await;
+    it.wait("c2-2", "web-us", "ann");
+    it.event(2, "conversation.abandoned", "c2-2").await;
+    it.wait("c1-4", "mail-us", "zoe@");
+    it.event(1, "conversation.opened", "c1-4").await;
+    assert_eq!(it.affected().await.len(), 4);
+    assert_eq!(
+        it.fake.0.lock().notices,
+        [("c1-1".to_owned(), "Delays".to_owned())]
+    );
+
+    let follow_up = SendFollowUpRequest {
+        request_id: String::new(),
+        incident_id: "INC-1".to_owned(),
+        follow_up: Some(FollowUp {
+            texts: texts(&[("en", "Sorry")]),
+            compensation: "voucher".to_owned(),
+        }),
+    };
+    assert_eq!(it.refused(follow_up.clone()).await, ErrorReason::WrongState);
+    it.resolve("INC-1").await;
+    it.ok(follow_up.clone()).await;
+    assert_eq!(it.refused(follow_up).await, ErrorReason::AlreadyExists);
+    it.run_for(4).await;
+    it.fake.0.lock().down.clear();
+    it.run_for(31).await;
+    let sent = ["zoe@", "max@"].map(|to| (to.to_owned(), "Sorry".to_owned()));
+    assert_eq!(it.fake.0.lock().sent, sent);
+    let ann = ("ann".to_owned(), FollowUpState::Unreachable);
+    assert!(it.affected().await.contains(&ann));
+    let incident_id = "INC-1".to_owned();
+    let review = it.ok(GetIncidentReviewRequest { incident_id }).await;
+    let impact = review.impact.unwrap();
+    assert_eq!(
+        (impact.customers, impact.abandoned, impact.follow_ups_sent),
+        (3, 1, 2)
+    );
+    assert!(review.markdown.starts_with("# INC-1: Secret \\| title\n"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn affected_customer_is_exported_and_erased() {
+    let it = Fixture::start();
+    it.wait("c2-1", "web-us", "ann");
+    it.open(details(QUEUE)).await;
+    let data = it.context.links.personal_data.lock()[0].upgrade().unwrap();
+    let subject = DataSubject {
+        identity: address("web-us", "ann"),
+        conversation_ids: Vec::new(),
+    };
+    assert_eq!(
+        data.export(&subject).await.unwrap()[0].1["incidentId"],
+        "INC-1"
+    );
+    data.erase(&subject).await.unwrap();
+    assert_eq!(it.affected().await, []);
+}

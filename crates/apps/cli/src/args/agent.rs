@@ -52,7 +52,7 @@ pub enum AgentCommand {
     Set(AgentSetArgs),
     /// Temporarily change an agent's team, pool or skills.
     ///
-    /// The change lasts until the agent logs out or a new routing configuration is applied.
+    /// The change lasts until the agent logs out or their configured profile changes.
     /// Settings that you do not specify stay the same.
     Move(AgentMoveArgs),
     /// Sign an agent out on all devices and requeue their conversations.
