@@ -9,7 +9,7 @@ mod agent_fan_in;
 mod agent_identity;
 mod agent_stream;
 mod audited;
-mod calls;
+pub(crate) mod calls;
 mod cluster;
 mod customer;
 mod customer_stream;

@@ -44,7 +44,10 @@ pub use credentials::{
 };
 pub use customer::{CrmArgs, CustomerArgs, CustomerCommand, DetailsArgs, IdentityArg};
 pub use desk::{CannedReplyArgs, CannedReplyCommand, TagArgs, TeamChatArgs, TeamChatCommand};
-pub use incident::{IncidentArgs, IncidentCommand, IncidentDetailsArgs, IncidentKindArg, IncidentReadArgs, IncidentWriteArgs, PlaybookArgs, PlaybookCommand, PlaybookSetArgs, SeverityArg};
+pub use incident::{
+    IncidentArgs, IncidentCommand, IncidentDetailsArgs, IncidentKindArg, IncidentReadArgs,
+    IncidentWriteArgs, PlaybookArgs, PlaybookCommand, PlaybookSetArgs, SeverityArg,
+};
 pub use keys::{JoinTokenArgs, KeyArgs, KeyCommand, TokenArgs, TokenCommand};
 pub use login::{ContextArgs, ContextCommand, LoginArgs, LogoutArgs, WhoamiArgs};
 pub use replay::{ReplayArgs, ReplaySpeed};

@@ -2,7 +2,9 @@
 
 use incidents::v1 as api;
 
-use crate::args::{IncidentWriteArgs, OutputFormat, PlaybookArgs, PlaybookCommand, PlaybookSetArgs};
+use crate::args::{
+    IncidentWriteArgs, OutputFormat, PlaybookArgs, PlaybookCommand, PlaybookSetArgs,
+};
 use crate::connection::CliConnection;
 use crate::error::{CliError, Exit};
 use crate::table::{new_table, or_dash, render_table};
@@ -12,9 +14,15 @@ pub async fn run(args: PlaybookArgs) -> Result<Exit, CliError> {
     match args.command {
         PlaybookCommand::List { conn } => list(&CliConnection::from_args(&conn)?).await,
         PlaybookCommand::Set(args) => set(args).await,
-        PlaybookCommand::Apply { name, target } => apply(target, name, "applying the playbook").await,
+        PlaybookCommand::Apply { name, target } => {
+            apply(target, name, "applying the playbook").await
+        }
         PlaybookCommand::Undo(target) => apply(target, String::new(), "undoing the playbook").await,
-        PlaybookCommand::Remove { name, idempotency, conn } => {
+        PlaybookCommand::Remove {
+            name,
+            idempotency,
+            conn,
+        } => {
             let conn = CliConnection::from_args(&conn)?;
             let request = api::DeletePlaybookRequest {
                 request_id: idempotency.request_id,
@@ -31,7 +39,11 @@ pub async fn run(args: PlaybookArgs) -> Result<Exit, CliError> {
 }
 
 async fn apply(target: IncidentWriteArgs, name: String, outcome: &str) -> Result<Exit, CliError> {
-    let request = |request_id, incident_id| api::ApplyPlaybookRequest { request_id, incident_id, name };
+    let request = |request_id, incident_id| api::ApplyPlaybookRequest {
+        request_id,
+        incident_id,
+        name,
+    };
     incident::change(target, request, outcome).await
 }
 
@@ -60,10 +72,18 @@ async fn set(args: PlaybookSetArgs) -> Result<Exit, CliError> {
 }
 
 fn playbook_table(playbooks: Vec<api::Playbook>) -> String {
-    let mut table = new_table(&["PLAYBOOK", "REINFORCE", "PAUSE", "CALLBACKS", "RETURN LATER", "DESCRIPTION"]);
+    let mut table = new_table(&[
+        "PLAYBOOK",
+        "REINFORCE",
+        "PAUSE",
+        "CALLBACKS",
+        "RETURN LATER",
+        "DESCRIPTION",
+    ]);
     let flag = |is_set: bool| if is_set { "yes" } else { "no" }.to_owned();
     for playbook in playbooks {
-        let describe = |it: &api::Reinforcement| format!("{}={}", it.queues.join(","), it.pools.join(","));
+        let describe =
+            |it: &api::Reinforcement| format!("{}={}", it.queues.join(","), it.pools.join(","));
         let reinforcements: Vec<_> = playbook.reinforcements.iter().map(describe).collect();
         table.add_row([
             playbook.name,

@@ -15,7 +15,7 @@ use types::ids::{
     AgentId, CellTime, ChannelId, ConversationId, DeviceId, LogIndex, OfferId, QueueId,
     RoutingConfigVersion, Sequence, Session, SiteId, StaffId,
 };
-use types::routing_config::{AgentProfile, WrapUpMode};
+use types::routing_config::{AgentProfile, RoutingConfig, WrapUpMode};
 
 /// Maximum number of devices in one session: enough for a desktop, a phone, a spare and a few that
 /// never signed out. The oldest device is evicted first.
@@ -34,8 +34,8 @@ pub struct Agent {
     /// The agent's profile from the newest routing configuration that lists them, with any
     /// supervisor reassignment applied.
     pub profile: Arc<AgentProfile>,
-    /// The supervisor's reassignment, if any. It lasts until the session ends or the next routing
-    /// configuration is activated.
+    /// The supervisor's reassignment, if any. It lasts until the session ends or a routing
+    /// configuration changes the agent.
     pub assignment_override: Option<Box<AssignmentOverride>>,
     /// Whether the agent was removed from the routing configuration. A retired agent gets no new
     /// work, and the record is deleted when their current work ends.
@@ -183,7 +183,7 @@ pub enum Availability {
 /// A supervisor's temporary override of an agent's configured team, pool or skills.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct AssignmentOverride {
-    /// The routing configuration version that was active when the override was made.
+    /// The routing configuration version whose profile is overridden.
     pub config_version: RoutingConfigVersion,
     /// The overriding team, pool and skills.
     pub assignment: AgentAssignment,
@@ -191,6 +191,21 @@ pub struct AssignmentOverride {
     pub supervisor: StaffId,
     /// The supervisor's reason, at most 1 KiB.
     pub reason: Box<str>,
+}
+
+impl AssignmentOverride {
+    /// Returns true if the override outlasts a change of the routing configuration, which it does
+    /// if the agent's profile is unchanged and the skills that it names still exist.
+    pub(crate) fn survives(
+        &self,
+        agent: &AgentId,
+        previous: Option<&RoutingConfig>,
+        next: &RoutingConfig,
+    ) -> bool {
+        let mut skills = self.assignment.skills.keys();
+        previous.is_some_and(|previous| previous.agents.get(agent) == next.agents.get(agent))
+            && skills.all(|skill| next.skills.contains_key(skill))
+    }
 }
 
 /// A supervisor's override of an agent's status.

@@ -853,8 +853,8 @@ impl AgentAssignment {
     }
 }
 
-/// The command that reassigns an agent until their session ends or the next routing configuration
-/// is activated. An assignment that changes nothing restores the configured profile.
+/// The command that reassigns an agent until their session ends or a routing configuration changes
+/// the agent. An assignment that changes nothing restores the configured profile.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReassignAgent {
     /// The agent to reassign, who must be signed in.

@@ -25,7 +25,7 @@ pub use customer::{
 pub use customer::{FLAGS, parse_range};
 pub use requirement::{
     AgentAttribute, ExpectedWaitTrigger, LEVEL_MAX, OverflowStep, OverflowTrigger, Pool,
-    QueueDepthTrigger, Requirement, TIER_MAX, are_implied,
+    QUEUE_REINFORCEMENT, QueueDepthTrigger, Requirement, TIER_MAX, are_implied,
 };
 
 /// A skill or language proficiency, from 1 (basic) to 5 (expert or native).

@@ -4,7 +4,8 @@
 //! The level depends on the routing configuration, the cell's state, the estimated wait time and
 //! other cells' load reports. A step that was triggered early stays active for at least a minute,
 //! and ends at a lower threshold than it started (hysteresis). A step is activated without delay if
-//! no signed-in agent is eligible without it.
+//! no signed-in agent is eligible without it, or if an incident's playbook reinforces the queue
+//! with a pool that the step admits.
 //!
 //! Overflow based on a single conversation's wait is handled in `acd`.
 
@@ -13,7 +14,9 @@ use std::collections::BTreeMap;
 use acd::command::OverflowQueue;
 use acd::{CellLoad, State};
 use types::ids::{CellId, CellTime, QueueId};
-use types::routing_config::{OverflowTrigger, Priority, QueueConfig, Residency};
+use types::routing_config::{
+    OverflowTrigger, Pool, Priority, QUEUE_REINFORCEMENT, QueueConfig, Residency,
+};
 
 use crate::cell_selection::LoadReport;
 use crate::ewt::WaitDistribution;
@@ -87,6 +90,17 @@ fn steps(rules: &QueueConfig, current: u8, observed: OverflowInputs) -> u8 {
         .filter(|(number, step)| is_triggered(rules, step.trigger, *number <= current, observed));
     let early = early.last().map_or(0, |(number, _)| number);
     early.max(observed.load.staffed_from.unwrap_or(0))
+}
+
+/// Returns the overflow level that admits every pool with which the queue is reinforced.
+fn reinforced_steps(state: &State, queue: &QueueId, rules: &QueueConfig) -> u8 {
+    let records = state.records().of_kind(QUEUE_REINFORCEMENT);
+    let steps = records.filter_map(|record| {
+        let (_owner, rest) = record.key.id().split_once('/')?;
+        let (pool, _) = rest.split_once('/').filter(|it| it.1 == queue.as_str())?;
+        u8::try_from(rules.step_admitting(Pool::from_name(pool)?)?).ok()
+    });
+    steps.max().unwrap_or(0)
 }
 
 /// Returns true if a step's trigger fires. If the step is already active, the lower thresholds for
@@ -233,7 +247,7 @@ impl OverflowController {
                     .and_then(|rates| rates.waits_by_position().nth(here.waiting as usize)),
                 site_unhealthy: inputs.site_unhealthy,
             };
-            let wanted = steps(rules, current, observed);
+            let wanted = steps(rules, current, observed).max(reinforced_steps(state, queue, rules));
             let since_ms = self.since_ms.entry(queue.clone()).or_insert(now_ms);
             let steps = match wanted < current {
                 true if now_ms < since_ms.saturating_add(DWELL_MS) => current,

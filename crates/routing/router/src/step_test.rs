@@ -11,10 +11,11 @@ use acd::command::{
 use acd::cross_cell::{AgentSelector, ReservationReply};
 use acd::reply::CommandResult;
 use acd::{Cell, CellLoad};
+use records::{Key, Record, Txn};
 use types::ids::*;
 use types::routing_config::{
-    OverflowStep, OverflowTrigger, Pool, QueueConfig, RoutingConfig, StickyCondition,
-    StickyRouting, VersionedRoutingConfig,
+    OverflowStep, OverflowTrigger, Pool, QUEUE_REINFORCEMENT, QueueConfig, Requirement,
+    RoutingConfig, StickyCondition, StickyRouting, VersionedRoutingConfig,
 };
 
 use super::cell_selection::WorkCategory;
@@ -276,6 +277,58 @@ fn queue_overflows_on_estimated_wait_unless_an_agent_is_idle() {
         overflows(fixture.poll()),
         "jonas now has four conversations"
     );
+}
+
+#[test]
+fn reinforcement_holds_the_first_step_that_admits_its_pool_until_it_is_removed() {
+    let step = |after_ms, pools: &[Pool]| OverflowStep {
+        after_ms,
+        trigger: OverflowTrigger::default(),
+        requires: vec![Requirement::Pools(pools.iter().copied().collect())],
+        callback: false,
+    };
+    let mut fixture = RouterFixture::with(|queue| {
+        queue.overflow = vec![
+            step(600_000, &[Pool::Frontline]),
+            step(700_000, &[Pool::Frontline, Pool::Reserve]),
+            step(800_000, &[Pool::Frontline, Pool::Reserve, Pool::Outsourcer]),
+        ];
+    });
+    let away = AgentStatus::NotReady {
+        reason: "lunch".into(),
+    };
+    fixture.log_in("anna-becker", away);
+    fixture.open("zoe");
+    let level_after = |fixture: &mut RouterFixture, command| {
+        fixture.apply(command);
+        fixture.at_ms += 1_000;
+        for action in fixture.poll() {
+            if let RouterAction::SetOverflow(overflow) = &action {
+                fixture.apply(Command::OverflowQueue(overflow.clone()));
+                fixture.complete(action, ActionOutcome::Done);
+            }
+        }
+        let queue = QueueId::new("account-de").unwrap();
+        fixture.cell.state().queue(&queue).unwrap().overflow_steps
+    };
+    let key = Key::new(QUEUE_REINFORCEMENT, "7/reserve/account-de");
+    let mut txn = Txn {
+        puts: vec![Record::new(key.clone(), Vec::new())],
+        quota_bytes: 1 << 20,
+        ..Txn::default()
+    };
+    assert_eq!(
+        level_after(&mut fixture, Command::Txn(txn.clone().into())),
+        2
+    );
+    let next = Command::ActivateRoutingConfig(VersionedRoutingConfig {
+        version: RoutingConfigVersion(2),
+        config: fixture.cell.state().routing_config().unwrap().clone(),
+    });
+    assert_eq!(level_after(&mut fixture, next), 2);
+    (txn.puts, txn.deletes) = (Vec::new(), vec![key]);
+    fixture.at_ms += 60_000;
+    assert_eq!(level_after(&mut fixture, Command::Txn(txn.into())), 0);
 }
 
 #[test]

@@ -337,7 +337,7 @@ fn includes_agent(record: &IncidentRecord, config: &RoutingConfig, agent: &Agent
     };
     let serves = |queue: &str, pool| {
         queue_config(config, queue).is_some_and(|rules| {
-            let step = Option::and_then(pool, |pool| playbooks::step_admitting(rules, pool));
+            let step = Option::and_then(pool, |pool| rules.step_admitting(pool));
             let mut requires = rules.requirements_at(step.unwrap_or(0)).iter();
             requires.all(|requirement| requirement.is_met_by(agent))
         })

@@ -9,6 +9,7 @@ use proto_api::v1::{
     ErrorReason, GetQueueRequest, PauseQueueRequest, QueueOverride, Refusal, ResumeQueueRequest,
 };
 use service_kit::{Entity, Transaction};
+use types::routing_config::QUEUE_REINFORCEMENT;
 
 use crate::stored::{ReinforcementRecord, Step};
 use crate::{SYSTEM, Service, model, promptly};
@@ -19,7 +20,7 @@ const PAUSE_REASON: &str = "playbook of incident ";
 const DEADLINE_MS: u64 = 3_000;
 
 impl Entity for ReinforcementRecord {
-    const KIND: &'static str = "queue_reinforcement";
+    const KIND: &'static str = QUEUE_REINFORCEMENT;
     const RESERVED: bool = true;
 
     fn id(&self) -> String {

@@ -23,14 +23,6 @@ const PLAYBOOKS_MAX: usize = 100;
 const PAUSES_MAX: usize = 64;
 /// Maximum number of reinforcements, and of queues in each.
 const REINFORCEMENTS_MAX: usize = 16;
-// TEMP
-pub(crate) fn step_admitting(
-    rules: &types::routing_config::QueueConfig,
-    pool: Pool,
-) -> Option<usize> {
-    (0..=rules.overflow.len()).find(|step| rules.requirements_at(*step).iter().all(|it| !matches!(it, types::routing_config::Requirement::Pools(pools) if !pools.contains(&pool))))
-}
-// END
 
 impl Entity for PlaybookRecord {
     const KIND: &'static str = "playbook";
@@ -162,7 +154,7 @@ fn check(playbook: &Playbook, config: &RoutingConfig) -> Result<(), Refusal> {
     }
     for Step { queue, pool, .. } in playbook.steps() {
         let both = queue_config(config, &queue).zip(Pool::from_name(&pool));
-        if both.is_some_and(|(rules, pool)| step_admitting(rules, pool).is_none()) {
+        if both.is_some_and(|(rules, pool)| rules.step_admitting(pool).is_none()) {
             return invalid(format!(
                 "needs an overflow step of the queue {queue} that admits the pool {pool}; add one to the routing configuration"
             ));

@@ -32,6 +32,7 @@ mod flood;
 mod free_text;
 mod gate;
 mod hostile_clients;
+mod incident_response;
 mod intake_hook;
 mod isolated_site;
 mod journal;

@@ -33,6 +33,7 @@ const TARGET_FIELDS: &[&str] = &[
     "conversation_id",
     "customer_id",
     "merged_customer_id",
+    "incident_id",
     "name",
     "id",
     "webhook_id",
@@ -79,7 +80,7 @@ const DETAIL_FIELDS: &[&str] = &[
     "version",
 ];
 /// The message fields whose own fields are considered too.
-const NESTED_FIELDS: &[&str] = &["assign", "reply", "status", "target", "user"];
+const NESTED_FIELDS: &[&str] = &["assign", "playbook", "reply", "status", "target", "user"];
 /// The services whose `reason` field justifies an action. Elsewhere it can be a customer's text.
 const REASON_SERVICES: &[&str] = &[
     "/antiphon.api.v1.ClusterService/",

@@ -22,6 +22,11 @@ use tracing::{Instrument, Span};
 use super::Edge;
 use super::audited::AuditedCall;
 
+/// The public RPC that every open widget keeps waiting in.
+pub(crate) const LONG_POLL: &str = "/antiphon.incidents.v1.IncidentService/WatchNotices";
+/// How often a long poll checks whether the node is draining.
+const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
 impl Edge {
     /// Executes a client's call to `method` and returns the encoded response. `payload` is the
     /// encoded request, and `metadata` may hold a timeout and a trace context.
@@ -99,6 +104,13 @@ impl Edge {
                 if let Some(audited) = audited {
                     audited.attach(self.locator().default_cell().0, &mut call);
                 }
+                if method.path == LONG_POLL {
+                    return tokio::select! {
+                        biased;
+                        result = handlers.call(&call) => result,
+                        refused = self.drain_refusal() => Err(refused),
+                    };
+                }
                 return handlers.call(&call).await;
             }
             Dispatch::Forward(route) => route(&call)?,
@@ -114,6 +126,14 @@ impl Edge {
             audited.attach(group, &mut call);
         }
         self.call_leader(ForwardCall { group, ..call }).await
+    }
+
+    /// Returns `NODE_DRAINING` once the node drains, so that a long poll does not delay a shutdown.
+    async fn drain_refusal(&self) -> Refusal {
+        while !self.cluster().draining() {
+            tokio::time::sleep(DRAIN_CHECK_INTERVAL).await;
+        }
+        errors::node_draining(&self.cluster().node_name())
     }
 
     /// Sends a request to the leader of `group`, on behalf of the client's call `parent`.

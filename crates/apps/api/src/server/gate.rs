@@ -35,6 +35,7 @@ use self::rate_limit::{Budget, RateLimits};
 use self::request_body::{DeadlineBody, ThrottledBody};
 use self::revocation::Credential;
 use crate::edge::Edge;
+use crate::edge::calls::LONG_POLL;
 
 /// The path prefix of the health service. It has no rate limit, because a load balancer or the SDK
 /// would take a refusal for a dead node.
@@ -140,6 +141,13 @@ impl Gate {
         headers: &HeaderMap,
         caller: &mut Caller,
     ) -> Result<Option<Credential>, Refusal> {
+        if rpc.path == LONG_POLL {
+            self.limits.charge_long_poll(caller)?;
+            // A token is optional. It lets a customer see the notices of their own conversation.
+            let token = bearer_token(headers).ok();
+            caller.principal = token.and_then(|it| self.access.authenticator.authenticate(it).ok());
+            return Ok(None);
+        }
         if rpc.public {
             return self.charge(caller).map(|()| None);
         }

@@ -55,14 +55,18 @@ pub(super) fn adopt(
 }
 
 /// Returns an agent's profile in the new routing configuration, or their current profile if the
-/// configuration omits them.
+/// configuration omits them or their reassignment survives it.
 fn effective_profile<'s>(
     state: &'s State,
     config: &'s RoutingConfig,
     name: &AgentId,
 ) -> Option<&'s AgentProfile> {
-    let before = || state.agents.get(name).map(|agent| &*agent.profile);
-    config.agents.get(name).or_else(before)
+    let agent = state.agents.get(name);
+    let previous = state.routing_config().map(|previous| &**previous);
+    let moved = agent.and_then(|agent| agent.assignment_override.as_deref());
+    let stays = moved.is_some_and(|moved| moved.survives(name, previous, config));
+    let configured = config.agents.get(name).filter(|_| !stays);
+    configured.or(agent.map(|agent| &*agent.profile))
 }
 
 /// Returns true if the new routing configuration does not allow the agent's site to serve this
@@ -156,7 +160,8 @@ fn requeue_residency_violations(batch: &mut EventBatch<'_>, config: &RoutingConf
 /// handle them under the new configuration.
 fn release_unservable(batch: &mut EventBatch<'_>, config: &RoutingConfig) {
     let state = batch.state;
-    for (name, profile) in &config.agents {
+    for (name, configured) in &config.agents {
+        let profile = effective_profile(state, config, name).unwrap_or(configured);
         release_waiting_where(batch, name, |conversation: &Conversation| {
             let channel = config.channels.get(&conversation.channel);
             let channel = channel.unwrap_or(&UNKNOWN_CHANNEL);

@@ -31,11 +31,15 @@ impl State {
         record.worked_ms = before.worked_ms;
         record.occupancy_days.clone_from(&before.occupancy_days);
         let lease_changed = before.lease != record.lease;
-        // An assignment override expires with the routing configuration that it overrides.
+        // If this entry has activated a routing configuration, that decided the override's fate.
         let active_version = self.meta.config_version;
         record.assignment_override = record
             .assignment_override
             .take()
+            .and_then(|moved| match moved.config_version == active_version {
+                true => Some(moved),
+                false => before.assignment_override.clone(),
+            })
             .filter(|moved| moved.config_version == active_version);
         let assignment_changed = record.assignment_override != before.assignment_override;
         if assignment_changed {

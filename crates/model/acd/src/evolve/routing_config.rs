@@ -20,6 +20,7 @@ impl State {
         let bounds = self.retained_residencies(&adopted.config);
         let revived = self.restored_queues(&adopted.config);
         let moved = self.unindex_waiting(&revived);
+        let previous = self.routing_config().cloned();
         self.routing_configs
             .insert(adopted.version, adopted.config.clone());
         self.meta.config_version = adopted.version;
@@ -28,7 +29,7 @@ impl State {
         }
         self.adopt_queues(&adopted.config);
         self.reindex_waiting(&revived, &moved);
-        self.adopt_agents(&adopted.config);
+        self.adopt_agents(previous.as_deref(), adopted);
         self.drop_unused_configs();
         let (configs, aliases) = (&self.routing_configs, &self.meta.aliases);
         let is_known = |version| configs.contains_key(&version) || aliases.contains_key(&version);
@@ -156,14 +157,22 @@ impl State {
         });
     }
 
-    fn adopt_agents(&mut self, config: &RoutingConfig) {
+    fn adopt_agents(&mut self, previous: Option<&RoutingConfig>, adopted: &VersionedRoutingConfig) {
+        let config = &*adopted.config;
         let agents = Arc::make_mut(&mut self.agents);
         for (name, profile) in &config.agents {
             match agents.get_mut(name) {
                 Some(record) => {
                     let record = Arc::make_mut(record);
                     record.retired = false;
-                    record.assignment_override = None;
+                    let kept = record.assignment_override.take();
+                    let mut kept = kept.filter(|moved| moved.survives(name, previous, config));
+                    let overridden = kept.as_mut().map(|moved| {
+                        moved.config_version = adopted.version;
+                        moved.assignment.apply_to(profile)
+                    });
+                    record.assignment_override = kept;
+                    let profile = overridden.as_ref().unwrap_or(profile);
                     if *record.profile != *profile {
                         record.profile = Arc::new(profile.clone());
                     }

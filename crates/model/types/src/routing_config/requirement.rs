@@ -32,6 +32,10 @@ pub enum Pool {
     Outsourcer,
 }
 
+/// The kind of the record that admits a pool to a queue without the usual wait. The record is in
+/// every cell, and its ID is `{owner}/{pool}/{queue}`. Only its existence matters.
+pub const QUEUE_REINFORCEMENT: &str = "queue_reinforcement";
+
 impl Pool {
     /// Every pool with its name in `routing.toml`.
     pub const NAMES: [(&'static str, Self); 4] = [
@@ -131,6 +135,14 @@ pub fn are_implied(requires: &[Requirement], others: &[Requirement]) -> bool {
 }
 
 impl QueueConfig {
+    /// Returns the fewest overflow steps after which agents of a pool can be eligible, or `None` if
+    /// no step admits the pool.
+    pub fn step_admitting(&self, pool: Pool) -> Option<usize> {
+        let excludes =
+            |it: &Requirement| matches!(it, Requirement::Pools(pools) if !pools.contains(&pool));
+        (0..=self.overflow.len()).find(|step| !self.requirements_at(*step).iter().any(excludes))
+    }
+
     /// Returns the last overflow step at which every eligible agent still meets `requires`, or 0 if
     /// there is no such step. A step that only offers a callback does not count, because equal
     /// requirements do not show that a conversation has reached it.

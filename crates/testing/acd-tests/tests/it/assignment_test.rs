@@ -93,17 +93,42 @@ fn reassigned_agent_can_receive_cross_cell_transfers() {
 }
 
 #[test]
-fn empty_assignment_or_new_config_clears_reassignment() {
+fn empty_assignment_or_changed_profile_clears_reassignment() {
     let mut acd = setup();
     reassign(&mut acd, "ana", refunds(2)).unwrap();
     reassign(&mut acd, "ana", AgentAssignment::default()).unwrap();
     assert_eq!(effective_profile(&acd), configured_profile());
     reassign(&mut acd, "ana", refunds(2)).unwrap();
-    let next = RoutingConfig::clone(acd.state().routing_config().unwrap());
+    let mut next = RoutingConfig::clone(acd.state().routing_config().unwrap());
+    next.agents.get_mut(&agent("ana")).unwrap().display_name = "Anna".into();
     acd.activate_config(2, next);
     assert_eq!(effective_profile(&acd), configured_profile());
     let id = acd.open_in("max", "billing");
     assert_eq!(acd.offered_to(id), None);
+}
+
+#[test]
+fn reassignment_survives_a_config_that_keeps_its_agent_and_skills() {
+    let mut acd = setup();
+    reassign(&mut acd, "ana", refunds(2)).unwrap();
+    let first = acd.open_in("max", "billing");
+    let mut next = RoutingConfig::clone(acd.state().routing_config().unwrap());
+    next.agents.get_mut(&agent("ben")).unwrap().team = "night".into();
+    acd.activate_config(2, next.clone());
+    let second = acd.open_in("zoe", "billing");
+    assert!(acd.offered_to(first).is_some() && acd.offered_to(second).is_some());
+    assert_eq!(
+        effective_profile(&acd),
+        ("money".into(), Pool::BackOffice, 1)
+    );
+    next.skills.remove(&skill("refunds"));
+    next.queues
+        .get_mut(&queue("billing"))
+        .unwrap()
+        .requires
+        .clear();
+    acd.activate_config(3, next);
+    assert_eq!(effective_profile(&acd), configured_profile());
 }
 
 #[test]

@@ -25,6 +25,8 @@ use tokio::time::Instant;
 const BURST_SECONDS: u32 = 2;
 /// The time after which an unused bucket is full again, and can be forgotten.
 const REFILL_TIME: Duration = Duration::from_secs(BURST_SECONDS as u64);
+/// The limit on an address's long polls, as a multiple of the limit on its other requests.
+const LONG_POLL_FACTOR: u32 = 5;
 /// Maximum number of buckets in each of a limit's two generations.
 const GENERATION_KEYS_MAX: usize = 32_768;
 
@@ -86,6 +88,7 @@ fn network_of(address: IpAddr) -> IpAddr {
 /// All rate limits of a node.
 pub(super) struct RateLimits {
     addresses: Limit<IpAddr>,
+    long_polls: Limit<IpAddr>,
     visitors: Limit<(String, String)>,
     users: Limit<String>,
     api_keys: Limit<String>,
@@ -93,12 +96,21 @@ pub(super) struct RateLimits {
 
 impl RateLimits {
     pub(super) fn new(config: &RateLimitConfig, metrics: Arc<RpcMetrics>) -> Self {
+        let long_polls = config.per_address.saturating_mul(LONG_POLL_FACTOR);
         Self {
+            long_polls: Limit::new("address", long_polls, metrics.clone()),
             addresses: Limit::new("address", config.per_address, metrics.clone()),
             visitors: Limit::new("visitor", config.per_visitor, metrics.clone()),
             users: Limit::new("user", config.per_user, metrics.clone()),
             api_keys: Limit::new("api_key", config.per_api_key, metrics),
         }
+    }
+
+    /// Counts one long poll against the caller's address. Long polls have their own limit, so that
+    /// the open widgets behind one address do not use up the limit for signing in.
+    pub(super) fn charge_long_poll(&self, caller: &Caller) -> Result<(), Refusal> {
+        let network = caller.address.map(network_of);
+        network.map_or(Ok(()), |network| self.long_polls.charge(&network))
     }
 
     /// Counts one request against `budget`.
@@ -222,6 +234,19 @@ mod tests {
         tokio::time::advance(Duration::from_millis(100)).await;
         assert!(limit.charge(&1).is_ok());
         assert!(limit.charge(&1).is_err());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn long_polls_leave_the_address_limit_unused() {
+        let config = config::Config::default().rate_limit;
+        let limits = RateLimits::new(&config, Arc::new(RpcMetrics::new([])));
+        let caller = Caller {
+            principal: None,
+            address: Some([192, 0, 2, 1].into()),
+        };
+        assert!((0..1_000).all(|_| limits.charge_long_poll(&caller).is_ok()));
+        assert!(limits.charge_long_poll(&caller).is_err());
+        assert!(limits.charge(&Budget::of(&caller)).is_ok());
     }
 
     #[tokio::test(start_paused = true)]
