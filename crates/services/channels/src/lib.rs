@@ -1,6 +1,60 @@
-//! Replace this with the crate's overview.
+//! External channels: inbound messages, the outbox, health and failover.
+//!
+//! An adapter speaks one provider's protocol, and this service does everything that adapters share.
+//! Settings and health are records in the control group. Everything about a customer is in a cell.
+//! `docs/concepts/channel-failover.md` describes the behavior.
+//!
+//! | Module | Contents |
+//! | --- | --- |
+//! | `model` | The records and their retention. |
+//! | `rules`, `breaker`, `compose`, `texts`, `tokens` | The decisions, without I/O. |
+//! | `service`, `relay` | Adapters, and calls to a provider from this site or another. |
+//! | `webhook`, `inbound`, `rejected`, `reports` | What providers send. |
+//! | `schedule`, `outbox`, `routing` | Delivery of replies, failover and failback. |
+//! | `health`, `tasks` | Probes, polling and the other loops of each account. |
+//! | `settings`, `delivery`, `links` | The RPCs, and what other services use. |
+//!
+//! Invariant: the ACD never waits for a provider. The outbox reads transcripts through the public
+//! API, which also serves archived conversations.
 
-use service_kit::{Registry, ServiceContext};
+mod breaker;
+mod compose;
+mod delivery;
+#[cfg(test)]
+mod failover_test;
+#[cfg(test)]
+mod fixture_test;
+mod health;
+mod inbound;
+mod links;
+mod metrics;
+mod model;
+mod outbox;
+mod rejected;
+mod relay;
+mod reports;
+mod routing;
+mod rules;
+mod schedule;
+mod service;
+#[cfg(test)]
+mod service_test;
+mod settings;
+mod tasks;
+mod texts;
+mod tokens;
+mod webhook;
+
+use std::sync::Arc;
+
+use adapters::AdapterFactory;
+use requests::methods::Handlers;
+use service_kit::{Channels, PeerHandler, PersonalData, Registry, ServiceContext};
+
+pub use metrics::METRICS;
+
+use crate::service::Service;
+use crate::store::v1 as stored;
 
 /// The service's public API.
 #[allow(missing_docs, clippy::all, reason = "generated code")]
@@ -8,16 +62,39 @@ pub mod v1 {
     include!(concat!(env!("OUT_DIR"), "/antiphon.channels.v1.rs"));
 }
 
+/// The nesting matches the package, because the stored messages refer to the public ones.
 #[allow(clippy::all, reason = "generated code")]
-mod stored {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.channels.store.v1.rs"));
+mod store {
+    pub(crate) mod v1 {
+        include!(concat!(env!("OUT_DIR"), "/antiphon.channels.store.v1.rs"));
+    }
 }
 
-/// Adds the service to a node.
+/// Adds the service to a node, with the adapters that its accounts can use.
 pub fn register(
-    _context: &ServiceContext,
+    context: &ServiceContext,
     registry: &mut Registry,
-    _factories: Vec<std::sync::Arc<dyn adapters::AdapterFactory>>,
+    factories: Vec<Arc<dyn AdapterFactory>>,
 ) {
+    let metrics = metrics::Metrics::new(&registry.metrics);
+    let service = Arc::new(Service::new(context.clone(), factories, metrics));
+    let peer: Arc<dyn PeerHandler> = service.clone();
+    context.peers.serve(relay::METHOD, &peer);
+    let link: Arc<dyn Channels> = service.clone();
+    context.links.channels.set(&link);
+    let data: Arc<dyn PersonalData> = service.clone();
+    context.links.personal_data.lock().push(Arc::downgrade(&data));
+
+    let handlers = Handlers::new(&[settings::declare, rejected::declare, delivery::declare]);
     registry.methods.add_schema(&v1::SCHEMA);
+    registry.methods.add_local(handlers, service.clone());
+    registry.routes.push(webhook::router(service.clone()));
+    registry.workers.push(Arc::new(schedule::Scheduler(service.clone())));
+    registry.timers.push(Arc::new(schedule::RescanTimer(service.clone())));
+    registry.timers.push(Arc::new(outbox::OutboxTimer(service.clone())));
+    registry.timers.push(Arc::new(reports::ReportTimer(service.clone())));
+
+    let stop = context.stop.clone();
+    let task = async move { stop.run_until_cancelled(tasks::supervise(service)).await };
+    context.env.edge.spawn("channels", task).detach();
 }

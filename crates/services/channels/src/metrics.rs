@@ -1,0 +1,77 @@
+//! The channel metrics.
+
+use prometheus::{IntGaugeVec, Opts};
+use telemetry::metrics::{IntCounterVec, MetricDesc, MetricKind, Registry, register};
+
+const UP: MetricDesc = MetricDesc {
+    name: "antiphon_channel_up",
+    kind: MetricKind::Gauge,
+    help: "1 if a site reaches the provider of an enabled channel account, and 0 if none does.",
+    labels: &["account"],
+};
+const SITE_STATE: MetricDesc = MetricDesc {
+    name: "antiphon_channel_site_state",
+    kind: MetricKind::Gauge,
+    help: "A site's circuit breaker for a channel account: 1 is up, 2 is degraded and 3 is down.",
+    labels: &["account", "channel_site"],
+};
+const INBOUND: MetricDesc = MetricDesc {
+    name: "antiphon_channel_inbound_total",
+    kind: MetricKind::Counter,
+    help: "Inbound data by result: `accepted`, `duplicate`, `rejected`, `unauthentic`, or \
+           `deferred` if the provider must deliver it again.",
+    labels: &["account", "result"],
+};
+const OUTBOUND: MetricDesc = MetricDesc {
+    name: "antiphon_channel_outbound_total",
+    kind: MetricKind::Counter,
+    help: "Outbound messages by result: `sent`, `retrying`, `failed` or `skipped`.",
+    labels: &["account", "result"],
+};
+const BACKLOG: MetricDesc = MetricDesc {
+    name: "antiphon_channel_outbox_conversations",
+    kind: MetricKind::Gauge,
+    help: "Conversations with replies to send, in the cells that this node leads.",
+    labels: &["account"],
+};
+
+/// The metrics that the service adds to the node's registry.
+pub const METRICS: &[MetricDesc] = &[UP, SITE_STATE, INBOUND, OUTBOUND, BACKLOG];
+
+pub(crate) struct Metrics {
+    pub(crate) up: IntGaugeVec,
+    pub(crate) site_state: IntGaugeVec,
+    pub(crate) backlog: IntGaugeVec,
+    inbound: IntCounterVec,
+    outbound: IntCounterVec,
+}
+
+impl Metrics {
+    pub(crate) fn new(registry: &Registry) -> Self {
+        let gauge = |desc: MetricDesc| {
+            let gauge = IntGaugeVec::new(Opts::new(desc.name, desc.help), desc.labels);
+            let gauge = gauge.expect("the metric's name and labels are valid");
+            register(registry, &gauge);
+            gauge
+        };
+        let (inbound, outbound) = (INBOUND.counter_vec(), OUTBOUND.counter_vec());
+        register(registry, &inbound);
+        register(registry, &outbound);
+        Self { up: gauge(UP), site_state: gauge(SITE_STATE), backlog: gauge(BACKLOG), inbound, outbound }
+    }
+
+    pub(crate) fn count_inbound(&self, account: &str, result: &str) {
+        self.inbound.with_label_values(&[account, result]).inc();
+    }
+
+    pub(crate) fn count_outbound(&self, account: &str, result: &str) {
+        self.outbound.with_label_values(&[account, result]).inc();
+    }
+
+    /// Removes every gauge's series, so that those of a changed account do not linger.
+    pub(crate) fn reset_gauges(&self) {
+        self.up.reset();
+        self.site_state.reset();
+        self.backlog.reset();
+    }
+}

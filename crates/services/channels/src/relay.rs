@@ -1,0 +1,206 @@
+//! Calls a provider from a site that can reach it.
+//!
+//! Invariant: no file and no inbound message passes between nodes here. The node that calls the
+//! provider reads and stores them itself.
+
+use std::time::Duration;
+
+use adapters::{OutboundFile, OutboundMessage, ProviderError};
+use bytes::Bytes;
+use prost::Message as _;
+use proto_api::v1::{ErrorReason, Refusal};
+use requests::errors::message_malformed;
+use service_kit::{Address, PeerHandler};
+use tokio::time::{sleep, timeout};
+
+use crate::breaker::PROBE_TIMEOUT_MAX;
+use crate::health::TICK;
+use crate::model::WEEK_MS;
+use crate::rules::millis;
+use crate::service::{Connection, Service};
+use crate::stored::peer_request::Action;
+use crate::stored::peer_response::Outcome;
+use crate::stored::{Download, Outgoing, PeerRequest, PeerResponse};
+use crate::v1::ChannelHealth;
+
+pub(crate) const METHOD: &str = "channels.relay";
+/// The deadline of a provider's answer to a send or a download.
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// The deadline of a provider's answer to a poll, which waits up to 25 s and then downloads.
+const POLL_TIMEOUT: Duration = Duration::from_secs(90);
+/// The time that a relayed call gets for its work in the cluster.
+const STORE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Converts a failure inside the cluster. It does not count against the provider.
+pub(crate) fn from_refusal(refused: Refusal) -> ProviderError {
+    match refused.reason() {
+        ErrorReason::MessageTooLarge
+        | ErrorReason::NotAllowed
+        | ErrorReason::NotFound
+        | ErrorReason::FieldInvalid
+        | ErrorReason::MessageEmpty => ProviderError::Refused(refused.message),
+        _ => ProviderError::Unavailable(refused.message),
+    }
+}
+
+fn unavailable(reason: &str) -> ProviderError {
+    ProviderError::Unavailable(reason.to_owned())
+}
+
+impl Service {
+    /// Runs an action at the healthiest site, preferably this one. Later attempts rotate among the
+    /// sites that are not down. The call is canceled when its site or the account goes down or up.
+    pub(crate) async fn call_provider(&self, account: &str, action: Action, attempt: u32) -> Result<Vec<u8>, ProviderError> {
+        let mut sites = self.sites(account);
+        let is_down = |site: &crate::health::Site| site.state.health() == ChannelHealth::Down;
+        if !sites.iter().all(is_down) {
+            sites.retain(|site| !is_down(site));
+        }
+        sites.sort_by_key(|site| (site.state.health, site.node.site != self.context.site));
+        let site = sites.get(attempt as usize % sites.len().max(1));
+        let site = site.ok_or_else(|| unavailable("no site in the account's residency is reachable"))?;
+        let node = match site.node.site == self.context.site {
+            true => &self.context.node_name,
+            false => &site.node.name,
+        };
+        let limit = match action {
+            Action::Poll(_) => POLL_TIMEOUT,
+            _ => CALL_TIMEOUT,
+        };
+        let before = self.reach(account, &site.node.site);
+        let changed = async {
+            // A recovery does not cancel a send, which could then be repeated.
+            let is_poll = limit == POLL_TIMEOUT;
+            loop {
+                sleep(2 * TICK).await;
+                let now = self.reach(account, &site.node.site);
+                if now != before && (is_poll || now < before) {
+                    return;
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            result = self.relay(node, account, action, limit + STORE_TIMEOUT) => result,
+            () = changed => Err(unavailable("the channel's health changed during the call")),
+        }
+    }
+
+    /// Returns whether an account is usable, and whether a site reaches its provider.
+    fn reach(&self, account: &str, site: &str) -> (bool, bool) {
+        let mut sites = self.sites(account).into_iter();
+        let reaches = sites.any(|it| it.node.site == site && it.state.health() != ChannelHealth::Down);
+        (self.is_usable(account), reaches)
+    }
+
+    /// Runs an action on a node.
+    pub(crate) async fn relay(&self, node: &str, account: &str, action: Action, limit: Duration) -> Result<Vec<u8>, ProviderError> {
+        if node == self.context.node_name {
+            let result = timeout(limit, self.execute(account, action)).await;
+            return result.unwrap_or_else(|_| Err(unavailable("the call timed out")));
+        }
+        let request = PeerRequest { account: account.to_owned(), action: Some(action) };
+        let response = self.context.peers.call(node, METHOD, request.encode_to_vec().into(), limit);
+        let response = response.await.map_err(|refused| unavailable(&refused.message))?;
+        match PeerResponse::decode(response).ok().and_then(|it| it.outcome) {
+            Some(Outcome::Done(value)) => Ok(value),
+            Some(Outcome::Unavailable(reason)) => Err(ProviderError::Unavailable(reason)),
+            Some(Outcome::RetryAfterMs(ms)) => Err(ProviderError::RetryAfter(Duration::from_millis(ms))),
+            Some(Outcome::Refused(reason)) => Err(ProviderError::Refused(reason)),
+            None => Err(unavailable("the relaying node's response is malformed")),
+        }
+    }
+
+    /// The future is boxed because a poll can cause a download.
+    fn execute<'a>(&'a self, account: &'a str, action: Action) -> futures::future::BoxFuture<'a, Result<Vec<u8>, ProviderError>> {
+        Box::pin(async move {
+            let connection = self.connect(account).await;
+            let connection = connection.map_err(|refused| unavailable(&refused.message));
+            match action {
+                Action::Send(message) => return self.send_here(account, &connection?, message).await,
+                Action::Poll(cursor) => return self.poll_here(account, &connection?, &cursor).await,
+                Action::Download(file) => return self.download_here(account, &connection?, file).await,
+                Action::Probe(_) => {
+                    let probed = timeout(PROBE_TIMEOUT_MAX, connection?.adapter.probe()).await;
+                    probed.map_err(|_| unavailable("the provider did not respond"))??;
+                }
+                Action::Alarm(has_failed) => self.local(account).monitor.receive_alarm(has_failed),
+                Action::State(state) => self.local(account).monitor.receive_state(state),
+            }
+            Ok(Vec::new())
+        })
+    }
+
+    /// Runs an adapter's call with a deadline, and reports its failure to the breaker.
+    async fn observe<T>(&self, account: &str, limit: Duration, call: impl Future<Output = Result<T, ProviderError>>) -> Result<T, ProviderError> {
+        let result = timeout(limit, call).await;
+        let result = result.unwrap_or_else(|_| Err(unavailable("the provider did not respond")));
+        if matches!(result, Err(ProviderError::Unavailable(_))) {
+            self.local(account).monitor.report_failure();
+        }
+        result
+    }
+
+    async fn send_here(&self, account: &str, connection: &Connection, outgoing: Outgoing) -> Result<Vec<u8>, ProviderError> {
+        let owner = Address { account: outgoing.owner_account, customer: outgoing.owner_customer };
+        let mut files = Vec::new();
+        for id in &outgoing.file_ids {
+            let store = self.context.links.files.get().map_err(from_refusal)?;
+            let (file, bytes) = store.get(&owner, id).await.map_err(from_refusal)?;
+            let url = store.url(&owner, id, WEEK_MS).map_err(from_refusal)?;
+            files.push(OutboundFile { name: file.name, content_type: file.content_type, bytes, url });
+        }
+        let message = OutboundMessage {
+            idempotency_key: outgoing.key,
+            recipient: outgoing.recipient,
+            author_name: outgoing.author_name,
+            text: outgoing.text,
+            files,
+            template: outgoing.template.map(|it| adapters::Template {
+                name: it.name,
+                language: it.language,
+                parameters: it.parameters,
+            }),
+            is_automatic: outgoing.is_automatic,
+            thread: outgoing.thread,
+            reply_token: outgoing.reply_token,
+            webhook_url: self.webhook_urls(account).into_iter().next().unwrap_or_default(),
+        };
+        let (local, send) = (self.local(account), connection.adapter.send(&message));
+        let sent = local.monitor.watch(self.observe(account, CALL_TIMEOUT, send)).await;
+        sent.map(String::into_bytes)
+    }
+
+    /// Returns the new cursor after every event is stored.
+    async fn poll_here(&self, account: &str, connection: &Connection, cursor: &str) -> Result<Vec<u8>, ProviderError> {
+        let polled = self.observe(account, POLL_TIMEOUT, connection.adapter.poll(cursor)).await?;
+        let stored = self.accept_all(account, polled.events).await;
+        stored.map_err(|refused| unavailable(&refused.message))?;
+        Ok(polled.cursor.into_bytes())
+    }
+
+    async fn download_here(&self, account: &str, connection: &Connection, file: Download) -> Result<Vec<u8>, ProviderError> {
+        let store = self.context.links.files.get().map_err(from_refusal)?;
+        let bytes_max = usize::try_from(store.size_bytes_max()).unwrap_or(usize::MAX);
+        let download = connection.adapter.download(&file.reference, bytes_max);
+        let bytes = self.observe(account, CALL_TIMEOUT, download).await?;
+        let owner = Address { account: file.owner_account, customer: file.owner_customer };
+        let stored = store.put(&owner, &file.name, bytes).await;
+        Ok(stored.map_err(from_refusal)?.encode_to_vec())
+    }
+}
+
+#[async_trait::async_trait]
+impl PeerHandler for Service {
+    async fn handle(&self, request: Bytes) -> Result<Bytes, Refusal> {
+        let request = PeerRequest::decode(request).map_err(|_| message_malformed())?;
+        let action = request.action.ok_or_else(message_malformed)?;
+        let outcome = match self.execute(&request.account, action).await {
+            Ok(value) => Outcome::Done(value),
+            Err(ProviderError::Unavailable(reason)) => Outcome::Unavailable(reason),
+            Err(ProviderError::RetryAfter(delay)) => Outcome::RetryAfterMs(millis(delay)),
+            Err(ProviderError::Refused(reason)) => Outcome::Refused(reason),
+        };
+        Ok(PeerResponse { outcome: Some(outcome) }.encode_to_vec().into())
+    }
+}

@@ -1,0 +1,275 @@
+//! The service's state on one node, and the lookups that all its parts share.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use adapters::{Adapter, AdapterFactory, Capabilities, OptionError, Options};
+use parking_lot::Mutex;
+use proto_api::v1::{ErrorReason, Refusal};
+use requests::errors::{RefusalExt as _, internal, no_routing_config, read_timed_out, refusal};
+use requests::{CONTROL_GROUP, limits, validate};
+use service_kit::{Address, Entity, SealedValue, ServiceContext, Snapshot, Stored, Transaction};
+use tokio::sync::Semaphore;
+use types::ids::AccountId;
+use types::routing_config::ChannelAccountConfig;
+
+use crate::health::Monitor;
+use crate::metrics::Metrics;
+use crate::model::{identity_id, secret_name};
+use crate::rules::{self, Allowance};
+use crate::stored::{Account, Contact, Usage};
+use crate::v1::Route;
+
+/// The webhook requests of one account that a node handles at the same time.
+const WEBHOOKS_MAX: usize = 128;
+/// How long a read waits for a leader before it uses the local replica.
+const LEADER_WAIT: Duration = Duration::from_millis(1_500);
+
+pub(crate) struct Service {
+    pub(crate) context: ServiceContext,
+    pub(crate) factories: BTreeMap<&'static str, Arc<dyn AdapterFactory>>,
+    pub(crate) metrics: Metrics,
+    pub(crate) locals: Mutex<BTreeMap<String, Arc<Local>>>,
+}
+
+/// What this node keeps in memory for one account.
+pub(crate) struct Local {
+    /// The adapter, with the revision of the settings that it was built from.
+    adapter: tokio::sync::Mutex<Option<(u64, Arc<dyn Adapter>)>>,
+    pub(crate) webhooks: Arc<Semaphore>,
+    pub(crate) monitor: Monitor,
+}
+
+/// An account's adapter, and the limits that apply to it.
+pub(crate) struct Connection {
+    pub(crate) adapter: Arc<dyn Adapter>,
+    pub(crate) limits: Capabilities,
+}
+
+pub(crate) fn not_allowed(message: impl Into<String>) -> Refusal {
+    refusal(ErrorReason::NotAllowed, message)
+}
+
+pub(crate) fn no_adapter(account: &str) -> Refusal {
+    not_allowed(format!("the channel account {account} has no adapter"))
+}
+
+pub(crate) fn conflict() -> Refusal {
+    let message = "another request changed the same records; retry after a short delay";
+    refusal(ErrorReason::Conflict, message).retry(limits::RETRY_BUSY_MS)
+}
+
+/// Returns a conversation's cell, and its ID in the canonical form that record IDs use.
+pub(crate) fn locate(conversation_id: &str) -> Result<(u32, String), Refusal> {
+    let id = validate::conversation(conversation_id)?;
+    Ok((id.cell.0, id.to_string()))
+}
+
+impl Service {
+    pub(crate) fn new(context: ServiceContext, factories: Vec<Arc<dyn AdapterFactory>>, metrics: Metrics) -> Self {
+        let named = factories.into_iter().map(|factory| (factory.spec().name, factory));
+        Self { context, factories: named.collect(), metrics, locals: Mutex::default() }
+    }
+
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.context.env.clock.now_ms()
+    }
+
+    /// Returns the state of an account that has an adapter.
+    pub(crate) fn local(&self, account: &str) -> Arc<Local> {
+        let create = || {
+            Arc::new(Local {
+                adapter: tokio::sync::Mutex::default(),
+                webhooks: Arc::new(Semaphore::new(WEBHOOKS_MAX)),
+                monitor: Monitor::default(),
+            })
+        };
+        self.locals.lock().entry(account.to_owned()).or_insert_with(create).clone()
+    }
+
+    /// Reads a record from the local replica of the control group. A corrupt one counts as absent.
+    pub(crate) fn control<E: Entity>(&self, id: &str) -> Option<E> {
+        let found = self.context.store.local_control().get::<E>(id);
+        Some(found.ok()??.value)
+    }
+
+    /// Returns an account's entry in the routing configuration.
+    pub(crate) fn configured(&self, account: &str) -> Result<ChannelAccountConfig, Refusal> {
+        validate::name("account", account)?;
+        let config = self.context.cluster.routing_config().ok_or_else(no_routing_config)?;
+        let id = AccountId::new(account).ok();
+        let found = id.and_then(|id| config.channel_accounts.get(&id).cloned());
+        found.ok_or_else(|| {
+            let message = format!("the routing configuration has no channel account {account}");
+            refusal(ErrorReason::AccountNotFound, message).with("account", account)
+        })
+    }
+
+    /// Returns true if both accounts exist, and their data may be at the same sites.
+    pub(crate) fn shares_residency(&self, one: &str, other: &str) -> bool {
+        let residency = |account| self.configured(account).ok().map(|it| it.residency);
+        residency(one).is_some_and(|own| Some(own) == residency(other))
+    }
+
+    /// Returns an account's adapter, which is built from the local replica on first use.
+    pub(crate) async fn connect(&self, name: &str) -> Result<Connection, Refusal> {
+        let control = self.context.store.local_control();
+        let account = control.get::<Account>(name)?.ok_or_else(|| no_adapter(name))?;
+        let (settings, local) = (account.value.settings(), self.local(name));
+        let mut cached = local.adapter.lock().await;
+        let adapter = match &*cached {
+            Some((revision, adapter)) if *revision >= account.revision => adapter.clone(),
+            _ => {
+                let mut options = self.secrets(control.get(&secret_name(name))?)?;
+                options.extend(settings.options.clone());
+                let built = self.build(name, &settings.adapter, &options).await;
+                let adapter = built.map_err(|error| internal(error.to_string()))?;
+                *cached = Some((account.revision, adapter.clone()));
+                adapter
+            }
+        };
+        let limits = rules::limits(adapter.capabilities(), &settings);
+        Ok(Connection { adapter, limits })
+    }
+
+    pub(crate) async fn build(
+        &self,
+        account: &str,
+        adapter: &str,
+        options: &BTreeMap<String, String>,
+    ) -> Result<Arc<dyn Adapter>, OptionError> {
+        let missing = || OptionError::new("adapter", "names an adapter that this node lacks");
+        let factory = self.factories.get(adapter).ok_or_else(missing)?;
+        let given = options.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let options = Options::new(factory.spec().options, given)?;
+        factory.build(account, &options, &self.context.env).await
+    }
+
+    /// Decrypts an account's secret options.
+    pub(crate) fn secrets(&self, sealed: Option<Stored<SealedValue>>) -> Result<BTreeMap<String, String>, Refusal> {
+        let Some(sealed) = sealed else {
+            return Ok(BTreeMap::new());
+        };
+        let json = self.context.vault.open(&sealed.value)?;
+        serde_json::from_slice(&json).map_err(|_| internal("a channel's secrets are corrupt"))
+    }
+
+    /// Returns the name that customers know an account by.
+    pub(crate) fn display_name(&self, account: &str) -> String {
+        let Some(settings) = self.control::<Account>(account).and_then(|it| it.settings) else {
+            return "Web".to_owned();
+        };
+        match self.factories.get(settings.adapter.as_str()) {
+            _ if !settings.display_name.is_empty() => settings.display_name,
+            Some(factory) => factory.spec().display_name.to_owned(),
+            None => settings.adapter,
+        }
+    }
+
+    /// Returns the route to an identity. An account without an adapter is a widget.
+    pub(crate) fn route_to(&self, identity: &Address) -> Route {
+        Route {
+            account: identity.account.clone(),
+            address: identity.customer.clone(),
+            display_name: self.display_name(&identity.account),
+            is_widget: self.control::<Account>(&identity.account).is_none(),
+        }
+    }
+
+    /// Returns one public URL of each site, with this site's first.
+    pub(crate) fn site_urls(&self) -> Vec<String> {
+        let mut nodes = self.context.cluster.nodes();
+        nodes.retain(|node| !node.public_url.is_empty());
+        nodes.sort_by_key(|node| (node.site != self.context.site, node.site.clone()));
+        nodes.dedup_by(|one, other| one.site == other.site);
+        let mut urls = Vec::from_iter(nodes.iter().map(|node| node.public_url.trim_end_matches('/').to_owned()));
+        urls.dedup();
+        urls
+    }
+
+    pub(crate) fn cell_of(&self, identity: &Address) -> Result<u32, Refusal> {
+        self.context.cluster.cell_for_customer(&identity.account, &identity.customer)
+    }
+
+    /// Returns the cells that can hold an identity's records, with the current one first.
+    pub(crate) fn cells_of(&self, identity: &Address) -> Result<Vec<u32>, Refusal> {
+        let mut cells = vec![self.cell_of(identity)?];
+        cells.extend(self.context.cluster.previous_cells(&identity.account));
+        Ok(cells)
+    }
+
+    /// Returns a cell that may hold an account's data that belongs to no customer.
+    pub(crate) fn account_cell(&self, account: &str) -> Result<u32, Refusal> {
+        self.context.cluster.cell_for_customer(account, account)
+    }
+
+    pub(crate) fn cells(&self) -> Vec<u32> {
+        let mut groups = self.context.store.groups();
+        groups.retain(|group| *group != CONTROL_GROUP);
+        groups
+    }
+
+    /// Returns a group's records if this node leads it.
+    pub(crate) fn led(&self, group: u32) -> Option<Snapshot> {
+        let replica = self.context.store.replica(group)?;
+        replica.is_leader().then(|| Snapshot(replica.records()))
+    }
+
+    /// Reads from a cell's leader, or from the local replica if the leader does not respond. This
+    /// lets an isolated site spool a message.
+    async fn read_available<E>(
+        &self,
+        cell: u32,
+        remote: impl Future<Output = Result<Option<Stored<E>>, Refusal>>,
+        local: impl FnOnce(Snapshot) -> Result<Option<Stored<E>>, Refusal>,
+    ) -> Result<Option<E>, Refusal> {
+        let found = match self.context.store.replica(cell) {
+            None => remote.await,
+            Some(replica) => {
+                let read = tokio::time::timeout(LEADER_WAIT, remote).await;
+                let read = read.unwrap_or_else(|_| Err(read_timed_out()));
+                read.or_else(|_| local(Snapshot(replica.records())))
+            }
+        };
+        Ok(found?.map(|stored| stored.value))
+    }
+
+    pub(crate) async fn get_available<E: Entity>(&self, cell: u32, id: &str) -> Result<Option<E>, Refusal> {
+        let remote = self.context.store.get(cell, id);
+        self.read_available(cell, remote, |records| records.get(id)).await
+    }
+
+    pub(crate) async fn find_available<E: Entity>(&self, cell: u32, key: &str) -> Result<Option<E>, Refusal> {
+        let remote = self.context.store.find(cell, key);
+        self.read_available(cell, remote, |records| records.find(key)).await
+    }
+
+    /// Commits a transaction, and returns the new revision or `CONFLICT`.
+    pub(crate) async fn commit(&self, group: u32, writes: Transaction) -> Result<u64, Refusal> {
+        self.context.store.commit(group, writes).await?.ok_or_else(conflict)
+    }
+
+    /// Returns what may still be sent to an identity from a conversation in `cell`.
+    pub(crate) async fn allowance(&self, cell: u32, to: &Address) -> Result<Allowance, Refusal> {
+        let limits = self.connect(&to.account).await?.limits;
+        let (store, id) = (&self.context.store, identity_id(to));
+        let (contact, usage) = futures::try_join!(store.get::<Contact>(cell, &id), store.get::<Usage>(cell, &id))?;
+        let mut contact = contact.map(|it| it.value).unwrap_or_default();
+        let mut usage = usage.map(|it| it.value).unwrap_or_default();
+        let home = self.cell_of(to)?;
+        let is_limited = limits.reply_window.is_some() || limits.reply_quota.is_some();
+        // The identity may have written more recently in a conversation of its own.
+        if home != cell && is_limited
+            && let Some(own) = self.get_available::<Contact>(home, &id).await?
+            && own.wall_ms > contact.wall_ms
+        {
+            contact = own;
+            if usage.window_wall_ms != contact.wall_ms {
+                usage = self.get_available(home, &id).await?.unwrap_or_default();
+            }
+        }
+        usage.id = id;
+        Ok(Allowance { limits, contact, usage })
+    }
+}

@@ -1,0 +1,291 @@
+//! The RPCs that configure, list and test channel accounts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use adapters::{AdapterSpec, OptionSpec};
+use futures::future::join_all;
+use proto_api::v1::{ErrorReason, Refusal, Role};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{field_invalid, no_routing_config, not_found, refusal};
+use requests::methods::Handlers;
+use requests::{CONTROL_GROUP, validate};
+use service_kit::{Entity as _, Scan, SealedValue, Stored, Transaction, principal};
+use tokio::time::{Instant, timeout};
+use types::routing_config::ChannelAccountConfig;
+
+use crate::breaker::PROBE_TIMEOUT_MAX;
+use crate::health::health_event;
+use crate::model::{RETENTION_MS, account_key, hash, identity, secret_name};
+use crate::routing::value_or_default;
+use crate::rules::millis;
+use crate::service::{Service, no_adapter};
+use crate::stored::peer_request::Action;
+use crate::stored::{Account, Health, Outgoing, SiteState};
+use crate::v1::{self, ChannelHealth, ChannelSettings};
+
+const OPTIONS_MAX: usize = 32;
+const OPTION_BYTES_MAX: usize = 4 * 1024;
+const FALLBACKS_MAX: usize = 8;
+const TEMPLATES_MAX: usize = 32;
+const TEMPLATE_BYTES_MAX: usize = 2 * 1024;
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
+    handlers.add::<v1::ListAdaptersRequest>(|it, _, _| {
+        let adapters = it.factories.values().map(|factory| adapter_info(factory.spec())).collect();
+        Box::pin(async { Ok(v1::ListAdaptersResponse { adapters }) })
+    });
+    handlers.add::<v1::ListChannelsRequest>(|it, _, call| Box::pin(list(it, call)));
+    handlers.add::<v1::GetChannelRequest>(|it, request, _| Box::pin(get(it, request)));
+    handlers.add::<v1::SetChannelRequest>(|it, request, call| Box::pin(set(it, request, call)));
+    handlers.add::<v1::DeleteChannelRequest>(|it, request, call| Box::pin(delete(it, request, call)));
+    handlers.add::<v1::SetChannelEnabledRequest>(|it, request, call| Box::pin(set_enabled(it, request, call)));
+    handlers.add::<v1::TestChannelRequest>(|it, request, _| Box::pin(test(it, request)));
+}
+
+fn adapter_info(spec: &AdapterSpec) -> v1::AdapterInfo {
+    let option = |option: &OptionSpec| v1::AdapterOption {
+        name: option.name.to_owned(),
+        description: option.description.to_owned(),
+        required: option.default.is_none(),
+        secret: option.secret,
+        default_value: option.default.unwrap_or_default().to_owned(),
+    };
+    v1::AdapterInfo {
+        name: spec.name.to_owned(),
+        description: spec.description.to_owned(),
+        experimental: spec.experimental,
+        options: spec.options.iter().map(option).collect(),
+    }
+}
+
+fn describe(service: &Service, name: &str, config: &ChannelAccountConfig, account: Option<&Account>) -> v1::Channel {
+    let mut channel = v1::Channel {
+        account: name.to_owned(),
+        channel: config.channel.to_string(),
+        site: config.site.to_string(),
+        ..v1::Channel::default()
+    };
+    let Some(settings) = account.map(Account::settings) else {
+        return channel;
+    };
+    let site = |site: crate::health::Site| v1::SiteHealth {
+        site: site.state.site,
+        health: site.state.health,
+        error: site.state.error,
+        since_wall_ms: site.state.since_wall_ms,
+    };
+    channel.adapter = settings.adapter;
+    channel.display_name = service.display_name(name);
+    // The local replica can be behind the record that the caller has read.
+    channel.set_health(match service.health(name) {
+        _ if account.is_some_and(|account| account.disabled) => ChannelHealth::Disabled,
+        ChannelHealth::Unspecified | ChannelHealth::Disabled => ChannelHealth::Up,
+        health => health,
+    });
+    channel.since_wall_ms = service.control::<Health>(name).map_or(0, |it| it.since_wall_ms);
+    channel.sites = service.sites(name).into_iter().map(site).collect();
+    channel.fallback_accounts = settings.fallback_accounts;
+    channel
+}
+
+async fn list(service: &Service, call: &ForwardCall) -> Result<v1::ListChannelsResponse, Refusal> {
+    let config = service.context.cluster.routing_config().ok_or_else(no_routing_config)?;
+    let hides_errors = principal(call)?.role() == Role::Agent;
+    let mut channels = Vec::new();
+    for (name, config) in &config.channel_accounts {
+        let account = service.control::<Account>(name.as_str());
+        let mut channel = describe(service, name.as_str(), config, account.as_ref());
+        if hides_errors {
+            channel.sites.iter_mut().for_each(|site| site.error.clear());
+        }
+        channels.push(channel);
+    }
+    Ok(v1::ListChannelsResponse { channels })
+}
+
+async fn get(service: &Service, request: &v1::GetChannelRequest) -> Result<v1::GetChannelResponse, Refusal> {
+    let name = &request.account;
+    let config = service.configured(name)?;
+    let stored = service.context.store.get::<Account>(CONTROL_GROUP, name).await?;
+    let channel = describe(service, name, &config, stored.as_ref().map(|it| &it.value));
+    let polls = service.connect(name).await.is_ok_and(|it| it.limits.polls);
+    let account = value_or_default(stored.as_ref());
+    Ok(v1::GetChannelResponse {
+        channel: Some(channel),
+        webhook_urls: if polls || stored.is_none() { Vec::new() } else { service.webhook_urls(name) },
+        settings: account.settings,
+        secret_options_set: account.secret_options,
+        revision: stored.map_or(0, |it| it.revision),
+    })
+}
+
+fn check_count(field: &str, count: usize, limit: usize) -> Result<(), Refusal> {
+    match count <= limit {
+        true => Ok(()),
+        false => Err(field_invalid(field, format!("has more than {limit} entries"))),
+    }
+}
+
+fn check_settings(service: &Service, account: &str, settings: &ChannelSettings) -> Result<(), Refusal> {
+    check_count("options", settings.options.len(), OPTIONS_MAX)?;
+    for (name, value) in BTreeMap::from_iter(&settings.options) {
+        validate::name("options", name)?;
+        validate::max_bytes("options", value, OPTION_BYTES_MAX)?;
+    }
+    validate::name_or_empty("display_name", &settings.display_name)?;
+    validate::max_bytes("public_address", &settings.public_address, 254)?;
+    validate::name_or_empty("hotline", &settings.hotline)?;
+    if settings.reply_window_ms > RETENTION_MS {
+        return Err(field_invalid("reply_window_ms", "must be at most 30 days"));
+    }
+    check_count("templates", settings.templates.len(), TEMPLATES_MAX)?;
+    for template in &settings.templates {
+        validate::name("templates.name", &template.name)?;
+        validate::name("templates.language", &template.language)?;
+        validate::max_bytes("templates.text", &template.text, TEMPLATE_BYTES_MAX)?;
+        validate::text(&template.text).map_err(|_| field_invalid("templates.text", "is empty"))?;
+    }
+    check_count("fallback_accounts", settings.fallback_accounts.len(), FALLBACKS_MAX)?;
+    let mut seen = BTreeSet::from([account]);
+    for fallback in &settings.fallback_accounts {
+        validate::name("fallback_accounts", fallback)?;
+        let problem = if !seen.insert(fallback) {
+            "is the account itself or is listed twice"
+        } else if service.configured(fallback).is_err() {
+            "is not in the routing configuration"
+        } else if !service.shares_residency(account, fallback) {
+            "has a different residency"
+        } else {
+            continue;
+        };
+        return Err(field_invalid("fallback_accounts", format!("contains {fallback}, which {problem}")));
+    }
+    Ok(())
+}
+
+async fn set(service: &Service, request: &v1::SetChannelRequest, call: &ForwardCall) -> Result<v1::SetChannelResponse, Refusal> {
+    let (store, name) = (&service.context.store, &request.account);
+    service.configured(name)?;
+    let settings = request.settings.as_ref().ok_or_else(|| field_invalid("settings", "is required"))?;
+    let factory = service.factories.get(settings.adapter.as_str()).ok_or_else(|| {
+        let names = Vec::from_iter(service.factories.keys().copied()).join(", ");
+        field_invalid("adapter", format!("must be one of: {names}"))
+    })?;
+    check_settings(service, name, settings)?;
+    let is_secret = |name: &str| factory.spec().options.iter().any(|it| it.secret && it.name == name);
+    let rule = || async {
+        let stored = store.get::<Account>(CONTROL_GROUP, name).await?;
+        if stored.as_ref().map_or(0, |it| it.revision) != request.revision {
+            let message = "the channel's settings have changed; read them again";
+            return Err(refusal(ErrorReason::Conflict, message));
+        }
+        let mut account = value_or_default(stored.as_ref());
+        let mut options = BTreeMap::new();
+        if account.settings().adapter == settings.adapter {
+            options = service.secrets(store.get(CONTROL_GROUP, &secret_name(name)).await?)?;
+        } else {
+            account.name.clone_from(name);
+            account.home_cell = service.account_cell(name)?;
+            account.connected_wall_ms = service.now_ms();
+        }
+        options.extend(settings.options.clone());
+        let built = service.build(name, &settings.adapter, &options).await;
+        built.map_err(|error| field_invalid(&format!("options.{}", error.name), error.problem))?;
+        options.retain(|_, value| !value.is_empty());
+        let (secrets, public): (BTreeMap<_, _>, _) = options.into_iter().partition(|it| is_secret(&it.0));
+        account.secret_options = secrets.keys().cloned().collect();
+        account.settings = Some(ChannelSettings { options: public.into_iter().collect(), ..settings.clone() });
+        let json = serde_json::json!(secrets).to_string();
+        let mut writes = Transaction::default();
+        writes.create_or_update(stored.as_ref(), &account);
+        writes.put(&service.context.vault.seal(&secret_name(name), json.as_bytes()));
+        Ok((writes, v1::SetChannelResponse {}))
+    };
+    store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+}
+
+async fn existing(service: &Service, name: &str) -> Result<Stored<Account>, Refusal> {
+    validate::name("account", name)?;
+    let stored = service.context.store.get(CONTROL_GROUP, name).await?;
+    stored.ok_or_else(|| not_found(Account::KIND, name))
+}
+
+async fn delete(service: &Service, request: &v1::DeleteChannelRequest, call: &ForwardCall) -> Result<v1::DeleteChannelResponse, Refusal> {
+    let (store, name) = (&service.context.store, &request.account);
+    let rule = || async {
+        let mut writes = Transaction::default();
+        writes.require_unchanged(&existing(service, name).await?).delete::<Account>(name);
+        writes.delete::<SealedValue>(&secret_name(name)).delete::<Health>(name);
+        let sites = Scan::index_key(SiteState::KIND, &account_key(name));
+        for site in store.scan::<SiteState>(CONTROL_GROUP, sites).await?.items {
+            writes.delete::<SiteState>(&site.value.id());
+        }
+        match store.get::<Health>(CONTROL_GROUP, name).await? {
+            Some(health) if health.value.health().is_outage() => {
+                let site = service.configured(name).map(|it| it.site.to_string()).unwrap_or_default();
+                let event = health_event(name, &site, ChannelHealth::Unspecified);
+                writes.require_unchanged(&health).event(event)
+            }
+            Some(health) => writes.require_unchanged(&health),
+            None => writes.require_absent::<Health>(name),
+        };
+        Ok((writes, v1::DeleteChannelResponse {}))
+    };
+    store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+}
+
+async fn set_enabled(service: &Service, request: &v1::SetChannelEnabledRequest, call: &ForwardCall) -> Result<v1::SetChannelEnabledResponse, Refusal> {
+    validate::max_bytes("reason", &request.reason, 1024)?;
+    let rule = || async {
+        let stored = existing(service, &request.account).await?;
+        let account = Account { disabled: !request.enabled, ..stored.value.clone() };
+        let mut writes = Transaction::default();
+        writes.update(&stored, &account).use_reserve();
+        Ok((writes, v1::SetChannelEnabledResponse {}))
+    };
+    service.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+}
+
+async fn test(service: &Service, request: &v1::TestChannelRequest) -> Result<v1::TestChannelResponse, Refusal> {
+    let name = &request.account;
+    validate::request_id(&request.request_id)?;
+    service.configured(name)?;
+    service.control::<Account>(name).ok_or_else(|| no_adapter(name))?;
+    if !request.address.is_empty() {
+        validate::customer_id(&request.address)?;
+    }
+    // The probes and the message run together, and end before the call's own deadline.
+    let limit = PROBE_TIMEOUT_MAX * 4 / 5;
+    let probe = |node: service_kit::ClusterNode| async move {
+        let started = Instant::now();
+        let result = service.relay(&node.name, name, Action::Probe(true), limit).await;
+        v1::ProbeResult {
+            site: node.site,
+            error: result.err().map(|error| error.to_string()).unwrap_or_default(),
+            latency_ms: millis(started.elapsed()),
+        }
+    };
+    let send = async {
+        if request.address.is_empty() {
+            return None;
+        }
+        let message = Outgoing {
+            key: hash(&[name, &request.address, &request.request_id]),
+            recipient: identity(name, &request.address).customer,
+            text: "This is a test message.".to_owned(),
+            is_automatic: true,
+            ..Outgoing::default()
+        };
+        Some(match timeout(limit, service.call_provider(name, Action::Send(message), 0)).await {
+            Ok(sent) => sent.map_err(|error| error.to_string()),
+            Err(_) => Err("the provider did not respond".to_owned()),
+        })
+    };
+    let (probes, sent) = futures::join!(join_all(service.probers(name).into_iter().map(probe)), send);
+    Ok(v1::TestChannelResponse {
+        probes,
+        sent: matches!(sent, Some(Ok(_))),
+        send_error: sent.and_then(Result::err).unwrap_or_default(),
+    })
+}

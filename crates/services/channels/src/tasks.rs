@@ -1,0 +1,156 @@
+//! The background loops of each account. A node without accounts only reads its local replica.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use adapters::ProviderError;
+use proto_api::v1::Refusal;
+use service_kit::{Entity as _, Stored, Transaction};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::health::TICK;
+use crate::model::account_key;
+use crate::rules::backoff;
+use crate::service::Service;
+use crate::stored::peer_request::Action;
+use crate::stored::{Account, PollCursor, Wake};
+
+const SUPERVISE_INTERVAL: Duration = Duration::from_millis(500);
+/// The longest delay that a provider can impose on polling.
+const POLL_DELAY_MAX: Duration = Duration::from_secs(300);
+
+/// Runs each account's loops, and restarts them when its settings change.
+pub(crate) async fn supervise(service: Arc<Service>) {
+    let mut running = BTreeMap::new();
+    loop {
+        let accounts = service.context.store.local_control().all::<Account>().unwrap_or_default();
+        let key = |account: &Stored<Account>| (account.value.name.clone(), account.revision);
+        let before = running.len();
+        running.retain(|known, _| accounts.iter().any(|account| key(account) == *known));
+        if running.len() != before {
+            service.metrics.reset_gauges();
+        }
+        let exists = |name: &String| accounts.iter().any(|account| account.value.name == *name);
+        service.locals.lock().retain(|name, _| exists(name));
+        for account in &accounts {
+            running.entry(key(account)).or_insert_with(|| {
+                let task = run_account(service.clone(), account.clone());
+                service.context.env.edge.spawn("channel", task).abort_on_drop()
+            });
+            service.export_gauges(&account.value);
+        }
+        sleep(SUPERVISE_INTERVAL).await;
+    }
+}
+
+async fn run_account(service: Arc<Service>, account: Stored<Account>) {
+    let name = &account.value.name;
+    let while_enabled = async {
+        if !account.value.disabled {
+            futures::join!(
+                service.run_probes(name),
+                service.run_alarms(name),
+                service.run_site_records(name),
+                service.run_polls(&account.value),
+            );
+        }
+    };
+    futures::join!(while_enabled, service.run_health_records(name), service.run_sweeps(&account));
+}
+
+impl Service {
+    fn export_gauges(&self, account: &Account) {
+        let (name, metrics) = (account.name.as_str(), &self.metrics);
+        let led = self.cells().into_iter().filter_map(|cell| self.led(cell));
+        let key = account_key(name);
+        let backlog: usize = led.map(|records| records.0.find(Wake::KIND, &key).count()).sum();
+        metrics.backlog.with_label_values(&[name]).set(backlog as i64);
+        if account.disabled {
+            return;
+        }
+        metrics.up.with_label_values(&[name]).set(self.is_usable(name).into());
+        for site in self.sites(name) {
+            let gauge = metrics.site_state.with_label_values(&[name, &site.node.site]);
+            gauge.set(site.state.health.into());
+        }
+    }
+
+    /// Returns the cell whose leader polls. It changes only if the cell is abandoned.
+    fn home_cell(&self, account: &Account) -> Option<u32> {
+        let is_running = self.cells().contains(&account.home_cell);
+        is_running.then_some(account.home_cell).or_else(|| self.account_cell(&account.name).ok())
+    }
+
+    /// Polls whenever this node leads the account's home cell.
+    async fn run_polls(&self, account: &Account) {
+        loop {
+            let connection = self.connect(&account.name).await;
+            if connection.as_ref().is_ok_and(|it| !it.limits.polls) {
+                return;
+            }
+            let cell = self.home_cell(account).filter(|cell| self.led(*cell).is_some());
+            if let (Ok(_), Some(cell)) = (connection, cell) {
+                let deposed = async {
+                    while self.led(cell).is_some() {
+                        sleep(TICK).await;
+                    }
+                };
+                // After an error, the next round reads the stored cursor again.
+                tokio::select! {
+                    biased;
+                    () = deposed => {}
+                    _ = self.poll_as_leader(account, cell) => {}
+                }
+            }
+            sleep(2 * TICK).await;
+        }
+    }
+
+    /// Polls until the cursor cannot be read or committed.
+    async fn poll_as_leader(&self, account: &Account, cell: u32) -> Result<(), Refusal> {
+        let name = &account.name;
+        let mut stored = self.context.store.get::<PollCursor>(cell, name).await?;
+        let mut failures = 0;
+        loop {
+            let current = stored.as_ref().map(|it| &it.value);
+            let current = current.filter(|it| it.connected_wall_ms == account.connected_wall_ms);
+            let cursor = current.map(|it| it.cursor.clone()).unwrap_or_default();
+            let started = Instant::now();
+            let next = match self.call_provider(name, Action::Poll(cursor.clone()), failures).await {
+                Ok(next) => String::from_utf8_lossy(&next).into_owned(),
+                Err(ProviderError::RetryAfter(delay)) => {
+                    sleep(delay.clamp(TICK, POLL_DELAY_MAX)).await;
+                    continue;
+                }
+                Err(_) => {
+                    failures = failures.saturating_add(1);
+                    self.pause_polling(name, backoff(failures)).await;
+                    continue;
+                }
+            };
+            failures = 0;
+            if next == cursor {
+                sleep_until(started + TICK).await;
+                continue;
+            }
+            let value = PollCursor {
+                account: name.clone(),
+                cursor: next,
+                connected_wall_ms: account.connected_wall_ms,
+            };
+            let mut writes = Transaction::default();
+            writes.create_or_update(stored.as_ref(), &value);
+            let revision = self.commit(cell, writes).await?;
+            stored = Some(Stored { value, revision });
+        }
+    }
+
+    /// Waits for `delay`, or until the account's health changes.
+    async fn pause_polling(&self, account: &str, delay: Duration) {
+        let (health, end) = (self.health(account), Instant::now() + delay);
+        while Instant::now() < end && self.health(account) == health {
+            sleep(TICK).await;
+        }
+    }
+}

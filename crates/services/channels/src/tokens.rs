@@ -1,0 +1,95 @@
+//! Reply tokens and resume tokens, which name a conversation and are signed with the cluster key.
+//!
+//! A token is `PAYLOAD-KEY-MAC`. Issuing one writes nothing.
+
+use proto_api::v1::{ErrorReason, Refusal};
+use requests::errors::{refusal, unauthenticated};
+use ring::hmac;
+use service_kit::ServiceContext;
+
+use crate::model::{HOUR_MS, hex};
+
+const MAC_BYTES: usize = 12;
+const RESUME: &str = "channel resume link";
+pub(crate) const RESUME_TTL_MS: u64 = HOUR_MS;
+
+fn mac(key: &[u8], payload: &str) -> String {
+    let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), payload.as_bytes());
+    hex(&tag.as_ref()[..MAC_BYTES])
+}
+
+fn sign(context: &ServiceContext, purpose: &str, payload: &str) -> String {
+    let (id, key) = context.keyring.derive_active(purpose);
+    format!("{payload}-{id}-{}", mac(&key, payload))
+}
+
+/// Returns the payload of a genuine token, and the ID of its key.
+fn verify<'a>(context: &ServiceContext, purpose: &str, token: &'a str) -> Option<(&'a str, u32)> {
+    let (rest, given) = token.rsplit_once('-')?;
+    let (payload, id) = rest.rsplit_once('-')?;
+    let id = id.parse().ok()?;
+    let key = context.keyring.derive(id, purpose)?;
+    // Comparing MACs of the two values takes a time that reveals nothing about the expected one.
+    (mac(&key, given) == mac(&key, &mac(&key, payload))).then_some((payload, id))
+}
+
+fn reply_purpose(account: &str) -> String {
+    format!("channel reply token {account}")
+}
+
+/// Returns the token with which answers on `account` find a conversation.
+pub(crate) fn reply_token(context: &ServiceContext, account: &str, conversation_id: &str) -> String {
+    sign(context, &reply_purpose(account), conversation_id)
+}
+
+/// Returns the conversation of a genuine reply token. Tokens outlive key rotations, because a
+/// customer can answer an old mail.
+pub(crate) fn replied_to<'a>(context: &ServiceContext, account: &str, token: &'a str) -> Option<&'a str> {
+    verify(context, &reply_purpose(account), token).map(|(payload, _)| payload)
+}
+
+/// The content of a resume token.
+pub(crate) struct Resume {
+    pub(crate) conversation_id: String,
+    /// Identifies the link, so that it works only once. It has no `.`.
+    pub(crate) nonce: String,
+    pub(crate) expires_wall_ms: u64,
+}
+
+impl Resume {
+    pub(crate) fn new(conversation_id: &str, nonce: &str, now_ms: u64) -> Self {
+        Self {
+            conversation_id: conversation_id.to_owned(),
+            nonce: nonce.chars().take(16).collect(),
+            expires_wall_ms: now_ms + RESUME_TTL_MS,
+        }
+    }
+
+    pub(crate) fn sign(&self, context: &ServiceContext) -> String {
+        let payload = format!("{}.{}.{:x}", self.conversation_id, self.nonce, self.expires_wall_ms);
+        sign(context, RESUME, &payload)
+    }
+
+    /// Checks a token's signature and expiry. Like a visitor token, it ends with a key rotation.
+    pub(crate) fn verify(context: &ServiceContext, token: &str) -> Result<Self, Refusal> {
+        let parse = || {
+            let (payload, key_id) = verify(context, RESUME, token)?;
+            let mut fields = payload.split('.');
+            let resume = Self {
+                conversation_id: fields.next()?.to_owned(),
+                nonce: fields.next()?.to_owned(),
+                expires_wall_ms: u64::from_str_radix(fields.next()?, 16).ok()?,
+            };
+            (key_id >= context.keyring.active()).then_some(resume)
+        };
+        let resume = parse().ok_or_else(invalid_link)?;
+        if resume.expires_wall_ms <= context.env.clock.now_ms() {
+            return Err(refusal(ErrorReason::TokenExpired, "the link has expired; ask for a new one"));
+        }
+        Ok(resume)
+    }
+}
+
+pub(crate) fn invalid_link() -> Refusal {
+    unauthenticated("the link is invalid or has been used; ask for a new one")
+}
