@@ -39,10 +39,19 @@ pub(crate) fn split_text(mut text: &str, bytes_max: usize) -> Vec<&str> {
 }
 
 /// Returns at least one message with the text, then the `remarks` in brackets, then the quotation.
-pub(crate) fn parts(text: &str, quoted: &str, remarks: &[String], files: &[Attachment]) -> Vec<Part> {
-    let mut lines = Vec::from_iter((!text.is_empty()).then(|| truncate(text, TOTAL_BYTES_MAX).to_owned()));
+pub(crate) fn parts(
+    text: &str,
+    quoted: &str,
+    remarks: &[String],
+    files: &[Attachment],
+) -> Vec<Part> {
+    let mut lines =
+        Vec::from_iter((!text.is_empty()).then(|| truncate(text, TOTAL_BYTES_MAX).to_owned()));
     if text.len() > TOTAL_BYTES_MAX {
-        lines.push(format!("[The message has {} bytes and was shortened.]", text.len()));
+        lines.push(format!(
+            "[The message has {} bytes and was shortened.]",
+            text.len()
+        ));
     }
     lines.extend(remarks.iter().map(|remark| format!("[{remark}]")));
     let quoted = truncate(quoted.trim(), QUOTED_BYTES_MAX).lines();

@@ -28,11 +28,21 @@ pub(crate) const ATTEMPTS_MAX: usize = 8;
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
     handlers.add::<v1::GetDeliveryRequest>(|it, request, call| Box::pin(get(it, request, call)));
-    handlers.add::<v1::MoveConversationRequest>(|it, request, call| Box::pin(move_conversation(it, request, call)));
-    handlers.add::<v1::SendTemplateRequest>(|it, request, call| Box::pin(send_template(it, request, call)));
-    handlers.add::<v1::StartConversationRequest>(|it, request, call| Box::pin(start(it, request, call)));
-    handlers.add::<v1::CreateResumeLinkRequest>(|it, request, call| Box::pin(create_link(it, request, call)));
-    handlers.add::<v1::FindMovedConversationRequest>(|it, request, call| Box::pin(find_moved(it, request, call)));
+    handlers.add::<v1::MoveConversationRequest>(|it, request, call| {
+        Box::pin(move_conversation(it, request, call))
+    });
+    handlers.add::<v1::SendTemplateRequest>(|it, request, call| {
+        Box::pin(send_template(it, request, call))
+    });
+    handlers.add::<v1::StartConversationRequest>(|it, request, call| {
+        Box::pin(start(it, request, call))
+    });
+    handlers.add::<v1::CreateResumeLinkRequest>(|it, request, call| {
+        Box::pin(create_link(it, request, call))
+    });
+    handlers.add::<v1::FindMovedConversationRequest>(|it, request, call| {
+        Box::pin(find_moved(it, request, call))
+    });
     handlers.add::<v1::RedeemResumeLinkRequest>(|it, request, _| Box::pin(redeem(it, request)));
 }
 
@@ -44,20 +54,38 @@ fn allows(limit: &[String], name: &str) -> bool {
 fn scoped_id(call: &ForwardCall, request_id: &str) -> Result<String, Refusal> {
     validate::request_id(request_id)?;
     let caller = principal(call)?;
-    Ok(hash(&[&call.method, caller.role().as_str_name(), &caller.account, &caller.name, request_id]))
+    Ok(hash(&[
+        &call.method,
+        caller.role().as_str_name(),
+        &caller.account,
+        &caller.name,
+        request_id,
+    ]))
 }
 
 pub(crate) fn require_open(found: &ConversationSummary) -> Result<(), Refusal> {
     match has_ended(found.state()) {
-        true => Err(refusal(ErrorReason::ConversationClosed, "the conversation has ended")),
+        true => Err(refusal(
+            ErrorReason::ConversationClosed,
+            "the conversation has ended",
+        )),
         false => Ok(()),
     }
 }
 
 impl Service {
     /// Returns a conversation that the caller may read, or any conversation without a caller.
-    pub(crate) async fn conversation(&self, id: &str, call: Option<&ForwardCall>) -> Result<ConversationSummary, Refusal> {
-        let (api, request) = (&self.context.api, GetConversationRequest { conversation_id: id.to_owned() });
+    pub(crate) async fn conversation(
+        &self,
+        id: &str,
+        call: Option<&ForwardCall>,
+    ) -> Result<ConversationSummary, Refusal> {
+        let (api, request) = (
+            &self.context.api,
+            GetConversationRequest {
+                conversation_id: id.to_owned(),
+            },
+        );
         let found = match call {
             Some(call) => {
                 // The engine does not restrict a call without a principal.
@@ -66,30 +94,39 @@ impl Service {
             }
             None => api.call_as_system(&request).await?,
         };
-        found.conversation.ok_or_else(|| internal("the response has no conversation"))
+        found
+            .conversation
+            .ok_or_else(|| internal("the response has no conversation"))
     }
 
     /// Returns a conversation that the caller handles or supervises.
     async fn managed(&self, id: &str, call: &ForwardCall) -> Result<ConversationSummary, Refusal> {
         let (found, caller) = (self.conversation(id, Some(call)).await?, principal(call)?);
-        let is_owner = !caller.agent.is_empty() && caller.agent == found.agent && found.state() != ConversationState::Offered;
+        let is_owner = !caller.agent.is_empty()
+            && caller.agent == found.agent
+            && found.state() != ConversationState::Offered;
         let supervises = match caller.role() {
             Role::Admin | Role::Integration => true,
             Role::Supervisor => {
                 allows(&caller.queues, &found.queue)
-                    && (allows(&caller.sites, &found.site) || self.supervises_agent(caller, &found.agent))
+                    && (allows(&caller.sites, &found.site)
+                        || self.supervises_agent(caller, &found.agent))
             }
             Role::Agent | Role::Customer | Role::Unspecified => false,
         };
         match is_owner || supervises {
             true => Ok(found),
-            false => Err(permission_denied("only the conversation's agent and its supervisors can do this")),
+            false => Err(permission_denied(
+                "only the conversation's agent and its supervisors can do this",
+            )),
         }
     }
 
     fn supervises_agent(&self, supervisor: &Principal, agent: &str) -> bool {
         let config = self.context.cluster.routing_config();
-        let profile = config.as_deref().and_then(|config| agent_profile(config, agent));
+        let profile = config
+            .as_deref()
+            .and_then(|config| agent_profile(config, agent));
         profile.is_some_and(|profile| allows(&supervisor.sites, profile.site.as_str()))
     }
 
@@ -123,14 +160,27 @@ impl Service {
     ) -> Result<Transaction, Refusal> {
         let (cell, id) = locate(&found.conversation_id)?;
         let stored = self.context.store.get::<Routing>(cell, &id).await?;
-        let mut routing = stored.as_ref().map_or_else(|| self.first_routing(found), |it| it.value.clone());
+        let mut routing = stored
+            .as_ref()
+            .map_or_else(|| self.first_routing(found), |it| it.value.clone());
         if is_verified && !self.claim(&mut routing, to).await? {
-            return Err(not_allowed("the customer has another open conversation at that address"));
+            return Err(not_allowed(
+                "the customer has another open conversation at that address",
+            ));
         }
         // A message that the outbox has not seen yet is older than this choice.
-        let heard = self.context.store.get::<crate::stored::Heard>(cell, &crate::model::identity_id(&routing.owner())).await?;
+        let heard = self
+            .context
+            .store
+            .get::<crate::stored::Heard>(cell, &crate::model::identity_id(&routing.owner()))
+            .await?;
         routing.heard_id = value_or_default(heard.as_ref()).message_id;
-        let how = Move { cause, by, queue: &found.queue, last_sequence: found.last_sequence };
+        let how = Move {
+            cause,
+            by,
+            queue: &found.queue,
+            last_sequence: found.last_sequence,
+        };
         let mut writes = Transaction::default();
         self.change_route(&mut routing, to.clone(), &how, &mut writes);
         writes.create_or_update(stored.as_ref(), &routing);
@@ -158,10 +208,18 @@ impl Service {
     }
 }
 
-async fn get(service: &Service, request: &v1::GetDeliveryRequest, call: &ForwardCall) -> Result<v1::GetDeliveryResponse, Refusal> {
+async fn get(
+    service: &Service,
+    request: &v1::GetDeliveryRequest,
+    call: &ForwardCall,
+) -> Result<v1::GetDeliveryResponse, Refusal> {
     let (store, (cell, id)) = (&service.context.store, locate(&request.conversation_id)?);
     let found = service.conversation(&id, Some(call)).await?;
-    let latest = Scan { reverse: true, limit: STATUSES_MAX, ..Scan::prefix(Status::KIND, Order::Id, &format!("{id}/")) };
+    let latest = Scan {
+        reverse: true,
+        limit: STATUSES_MAX,
+        ..Scan::prefix(Status::KIND, Order::Id, &format!("{id}/"))
+    };
     let (routing, progress, statuses) = futures::try_join!(
         service.current_routing(&found),
         store.get::<Progress>(cell, &id),
@@ -173,12 +231,20 @@ async fn get(service: &Service, request: &v1::GetDeliveryRequest, call: &Forward
         reason: it.value.reason,
     };
     // The rest of the response is useful even if the profile's cell is unreachable.
-    let mut alternatives = service.verified_routes(&routing.owner()).await.unwrap_or_default();
-    let current = routing.route.as_ref().map_or_else(|| routing.owner(), Route::identity);
+    let mut alternatives = service
+        .verified_routes(&routing.owner())
+        .await
+        .unwrap_or_default();
+    let current = routing
+        .route
+        .as_ref()
+        .map_or_else(|| routing.owner(), Route::identity);
     let is_in_widget = routing.route.as_ref().is_none_or(|route| route.is_widget);
     alternatives.retain(|it| it.identity() != current || it.is_widget != is_in_widget);
     let mut response = v1::GetDeliveryResponse {
-        sent_through: value_or_default(progress.as_ref()).sequence.max(routing.start_sequence),
+        sent_through: value_or_default(progress.as_ref())
+            .sequence
+            .max(routing.start_sequence),
         statuses: statuses.items.into_iter().rev().map(status).collect(),
         alternatives,
         changes: routing.changes,
@@ -203,28 +269,48 @@ async fn get(service: &Service, request: &v1::GetDeliveryRequest, call: &Forward
     Ok(response)
 }
 
-async fn move_conversation(service: &Service, request: &v1::MoveConversationRequest, call: &ForwardCall) -> Result<v1::MoveConversationResponse, Refusal> {
+async fn move_conversation(
+    service: &Service,
+    request: &v1::MoveConversationRequest,
+    call: &ForwardCall,
+) -> Result<v1::MoveConversationResponse, Refusal> {
     let (cell, id) = locate(&request.conversation_id)?;
     validate::name("account", &request.account)?;
     validate::customer_id(&request.address)?;
     let (found, caller) = (service.managed(&id, call).await?, principal(call)?);
-    let by = if caller.display_name.is_empty() { &caller.name } else { &caller.display_name };
+    let by = if caller.display_name.is_empty() {
+        &caller.name
+    } else {
+        &caller.display_name
+    };
     let rule = || async {
         require_open(&found)?;
         let wanted = identity(&request.account, &request.address);
-        let routes = service.verified_routes(&identity(&found.account, &found.customer)).await?;
+        let routes = service
+            .verified_routes(&identity(&found.account, &found.customer))
+            .await?;
         let to = routes.iter().find(|route| route.identity() == wanted);
-        let to = to.ok_or_else(|| not_allowed("the address is not a verified identity of the customer"))?;
+        let to = to
+            .ok_or_else(|| not_allowed("the address is not a verified identity of the customer"))?;
         if !to.is_widget && !service.is_usable(&to.account) {
-            return Err(not_allowed(format!("the channel account {} is down or disabled", to.account)));
+            return Err(not_allowed(format!(
+                "the channel account {} is down or disabled",
+                to.account
+            )));
         }
-        let writes = service.choose_route(&found, (to, true), (RouteChangeCause::Staff, by)).await?;
+        let writes = service
+            .choose_route(&found, (to, true), (RouteChangeCause::Staff, by))
+            .await?;
         if !to.is_widget {
             service.keep_waiting(&found).await?;
         }
         Ok((writes, v1::MoveConversationResponse {}))
     };
-    service.context.store.write(call, (cell, &request.request_id), rule).await
+    service
+        .context
+        .store
+        .write(call, (cell, &request.request_id), rule)
+        .await
 }
 
 /// Replaces the placeholders `{{1}}`, `{{2}}` and so on. A value is never searched for placeholders.
@@ -243,26 +329,41 @@ fn fill(text: &str, parameters: &[String]) -> Result<String, Refusal> {
         }
     }
     if needed != parameters.len() {
-        return Err(field_invalid("parameters", format!("must have {needed} values")));
+        return Err(field_invalid(
+            "parameters",
+            format!("must have {needed} values"),
+        ));
     }
     validate::max_bytes("parameters", &filled, NOTICE_BYTES_MAX)?;
     Ok(filled.trim().to_owned())
 }
 
-async fn send_template(service: &Service, request: &v1::SendTemplateRequest, call: &ForwardCall) -> Result<v1::SendTemplateResponse, Refusal> {
+async fn send_template(
+    service: &Service,
+    request: &v1::SendTemplateRequest,
+    call: &ForwardCall,
+) -> Result<v1::SendTemplateResponse, Refusal> {
     let (cell, id) = locate(&request.conversation_id)?;
     let request_id = scoped_id(call, &request.request_id)?;
     validate::name("name", &request.name)?;
     if request.parameters.len() > PARAMETERS_MAX {
-        return Err(field_invalid("parameters", format!("has more than {PARAMETERS_MAX} entries")));
+        return Err(field_invalid(
+            "parameters",
+            format!("has more than {PARAMETERS_MAX} entries"),
+        ));
     }
     for parameter in &request.parameters {
         validate::max_bytes("parameters", parameter, 1024)?;
     }
     let found = service.managed(&id, call).await?;
-    let route = service.current_routing(&found).await?.route.filter(|route| !route.is_widget);
+    let route = service
+        .current_routing(&found)
+        .await?
+        .route
+        .filter(|route| !route.is_widget);
     let account = route.and_then(|route| service.control::<Account>(&route.account));
-    let account = account.ok_or_else(|| not_allowed("the conversation is not on an external channel"))?;
+    let account =
+        account.ok_or_else(|| not_allowed("the conversation is not on an external channel"))?;
     if !service.connect(&account.name).await?.limits.templates {
         return Err(not_allowed("the conversation's channel has no templates"));
     }
@@ -279,36 +380,68 @@ async fn send_template(service: &Service, request: &v1::SendTemplateRequest, cal
         parameters: request.parameters.clone(),
         wall_ms: service.now_ms(),
     });
-    let notice = PostNoticeRequest { conversation_id: id, request_id, text };
+    let notice = PostNoticeRequest {
+        conversation_id: id,
+        request_id,
+        text,
+    };
     let writes = service.context.store.attachment(cell, writes);
-    service.context.api.call_as_system_with_writes(&notice, writes).await?;
+    service
+        .context
+        .api
+        .call_as_system_with_writes(&notice, writes)
+        .await?;
     Ok(v1::SendTemplateResponse {})
 }
 
-async fn start(service: &Service, request: &v1::StartConversationRequest, call: &ForwardCall) -> Result<v1::StartConversationResponse, Refusal> {
+async fn start(
+    service: &Service,
+    request: &v1::StartConversationRequest,
+    call: &ForwardCall,
+) -> Result<v1::StartConversationResponse, Refusal> {
     let (caller, request_id) = (principal(call)?, scoped_id(call, &request.request_id)?);
     let config = service.configured(&request.account)?;
     validate::customer_id(&request.address)?;
-    service.control::<Account>(&request.account).ok_or_else(|| no_adapter(&request.account))?;
-    let agent = if request.agent.is_empty() { &caller.agent } else { &request.agent };
+    service
+        .control::<Account>(&request.account)
+        .ok_or_else(|| no_adapter(&request.account))?;
+    let agent = if request.agent.is_empty() {
+        &caller.agent
+    } else {
+        &request.agent
+    };
     if agent.is_empty() {
-        return Err(field_invalid("agent", "is required, because the caller has no agent"));
+        return Err(field_invalid(
+            "agent",
+            "is required, because the caller has no agent",
+        ));
     }
     let is_allowed = match caller.role() {
         Role::Admin | Role::Integration => true,
         Role::Supervisor => {
             allows(&caller.queues, config.queue.as_str())
-                && (*agent == caller.agent || caller.sites.is_empty() || service.supervises_agent(caller, agent))
+                && (*agent == caller.agent
+                    || caller.sites.is_empty()
+                    || service.supervises_agent(caller, agent))
         }
         Role::Agent => *agent == caller.agent,
         Role::Customer | Role::Unspecified => false,
     };
     if !is_allowed {
-        return Err(permission_denied("you cannot start a conversation for this agent on this account"));
+        return Err(permission_denied(
+            "you cannot start a conversation for this agent on this account",
+        ));
     }
     let to = identity(&request.account, &request.address);
-    if let Some(moved) = service.aliased_routing(&to).await?.filter(|it| !it.is_closed) {
-        return Ok(v1::StartConversationResponse { conversation_id: moved.conversation_id, existing: true });
+    if let Some(moved) = service
+        .aliased_routing(&to)
+        .await?
+        .filter(|it| !it.is_closed)
+    {
+        return Ok(v1::StartConversationResponse {
+            conversation_id: moved.conversation_id,
+            existing: true,
+        });
     }
     let open = OpenRequest {
         request_id,
@@ -320,25 +453,40 @@ async fn start(service: &Service, request: &v1::StartConversationRequest, call: 
         ..OpenRequest::default()
     };
     let opened = service.context.api.call_as_system(&open).await?;
-    Ok(v1::StartConversationResponse { conversation_id: opened.conversation_id, existing: opened.existing })
+    Ok(v1::StartConversationResponse {
+        conversation_id: opened.conversation_id,
+        existing: opened.existing,
+    })
 }
 
-async fn create_link(service: &Service, request: &v1::CreateResumeLinkRequest, call: &ForwardCall) -> Result<v1::CreateResumeLinkResponse, Refusal> {
+async fn create_link(
+    service: &Service,
+    request: &v1::CreateResumeLinkRequest,
+    call: &ForwardCall,
+) -> Result<v1::CreateResumeLinkResponse, Refusal> {
     let (_, id) = locate(&request.conversation_id)?;
     let nonce = scoped_id(call, &request.request_id)?;
     require_open(&service.managed(&id, call).await?)?;
     let resume = Resume::new(&id, &nonce, service.now_ms());
-    Ok(v1::CreateResumeLinkResponse { url: service.resume_url(&resume), expires_wall_ms: resume.expires_wall_ms })
+    Ok(v1::CreateResumeLinkResponse {
+        url: service.resume_url(&resume),
+        expires_wall_ms: resume.expires_wall_ms,
+    })
 }
 
-async fn find_moved(service: &Service, request: &v1::FindMovedConversationRequest, call: &ForwardCall) -> Result<v1::FindMovedConversationResponse, Refusal> {
+async fn find_moved(
+    service: &Service,
+    request: &v1::FindMovedConversationRequest,
+    call: &ForwardCall,
+) -> Result<v1::FindMovedConversationResponse, Refusal> {
     let (caller, nonce) = (principal(call)?, scoped_id(call, &request.request_id)?);
     let visitor = identity(&caller.account, &caller.name);
     let moved = match caller.verified {
         true => service.aliased_routing(&visitor).await?,
         false => None,
     };
-    let is_here = |it: &Routing| !it.is_closed && it.route().is_widget && it.route().identity() == visitor;
+    let is_here =
+        |it: &Routing| !it.is_closed && it.route().is_widget && it.route().identity() == visitor;
     let Some(moved) = moved.filter(is_here) else {
         return Ok(v1::FindMovedConversationResponse::default());
     };
@@ -348,15 +496,27 @@ async fn find_moved(service: &Service, request: &v1::FindMovedConversationReques
     })
 }
 
-async fn redeem(service: &Service, request: &v1::RedeemResumeLinkRequest) -> Result<v1::RedeemResumeLinkResponse, Refusal> {
+async fn redeem(
+    service: &Service,
+    request: &v1::RedeemResumeLinkRequest,
+) -> Result<v1::RedeemResumeLinkResponse, Refusal> {
     validate::request_id(&request.request_id)?;
     let resume = Resume::verify(&service.context, &request.token)?;
     let (store, (cell, id)) = (&service.context.store, locate(&resume.conversation_id)?);
-    let (found, issuer) = (service.conversation(&id, None).await?, service.context.links.visitor_tokens.get()?);
+    let (found, issuer) = (
+        service.conversation(&id, None).await?,
+        service.context.links.visitor_tokens.get()?,
+    );
     let owner = identity(&found.account, &found.customer);
-    let fallbacks = service.control::<Account>(&found.account).unwrap_or_default().settings().fallback_accounts;
+    let fallbacks = service
+        .control::<Account>(&found.account)
+        .unwrap_or_default()
+        .settings()
+        .fallback_accounts;
     let mut accounts = std::iter::once(&found.account).chain(&fallbacks);
-    let widget_account = accounts.find(|it| service.control::<Account>(it).is_none()).cloned();
+    let widget_account = accounts
+        .find(|it| service.control::<Account>(it).is_none())
+        .cloned();
     let redeemed = Redeemed {
         id: format!("{id}/{}", resume.nonce),
         request_id: request.request_id.clone(),
@@ -371,9 +531,15 @@ async fn redeem(service: &Service, request: &v1::RedeemResumeLinkRequest) -> Res
                 let mut writes = Transaction::default();
                 let current = service.current_routing(&found).await?.route;
                 if let Some(current) = current.filter(|_| !has_ended(found.state())) {
-                    let own = Route { display_name: "Web".to_owned(), is_widget: true, ..service.route_to(&owner) };
+                    let own = Route {
+                        display_name: "Web".to_owned(),
+                        is_widget: true,
+                        ..service.route_to(&owner)
+                    };
                     let to = if current.is_widget { current } else { own };
-                    writes = service.choose_route(&found, (&to, false), (RouteChangeCause::Customer, "")).await?;
+                    writes = service
+                        .choose_route(&found, (&to, false), (RouteChangeCause::Customer, ""))
+                        .await?;
                 }
                 writes.create(&redeemed);
                 if store.commit(cell, writes).await?.is_none() {

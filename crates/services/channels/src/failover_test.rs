@@ -1,1 +1,243 @@
-//! Tests.
+//! Tests for health, both levels of failover, failback and resume links.
+
+use proto_api::v1::{ErrorReason, Principal, Role};
+
+use crate::fixture_test::{CHAT, Fixture, MAIL, WEB, wait};
+use crate::model::{HOUR_MS, WEEK_MS};
+use crate::v1::*;
+
+const ADDRESS: &str = "ann@example.com";
+
+/// Starts with the conversation `c1-1` on [`CHAT`], whose customer has a verified mail address.
+async fn linked() -> Fixture {
+    let node = Fixture::start().await;
+    node.link("ann", MAIL, ADDRESS);
+    node.write(CHAT, "ann", "hello").await;
+    node
+}
+
+async fn account_of(node: &Fixture, id: &str) -> String {
+    node.delivery(id).await.route.unwrap().account
+}
+
+fn redeeming(node: &Fixture, token: &str) -> RedeemResumeLinkRequest {
+    RedeemResumeLinkRequest {
+        request_id: node.id(),
+        token: token.to_owned(),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn conversation_moves_to_a_verified_identity_and_returns_after_recovery() {
+    let node = linked().await;
+    node.set_down(CHAT, true);
+    node.world.reply("c1-1", "one");
+    node.world.reply("c1-1", "two");
+    wait(5).await;
+    assert_eq!(node.events(0), ["channel.down"]);
+    let page = telemetry::metrics::MetricsPage::gather(&node.metrics).into_text();
+    assert!(
+        page.contains("antiphon_channel_up{account=\"app-cn\"} 0"),
+        "{page}"
+    );
+    let sent = node.sent(MAIL);
+    assert_eq!(sent[1..], ["one", "two"]);
+    for expected in [
+        "Fake ist zurzeit",
+        "https://fra.example.com/resume#",
+        "+49 800 1",
+    ] {
+        assert!(sent[0].contains(expected), "{}", sent[0]);
+    }
+    node.write(MAIL, ADDRESS, "got it").await;
+    assert_eq!(node.world.messages("c1-1")[3].0, "got it");
+
+    node.set_down(CHAT, false);
+    wait(5).await;
+    assert_eq!(node.events(0), ["channel.down", "channel.up"]);
+    assert_eq!(account_of(&node, "c1-1").await, MAIL);
+    wait(9).await;
+    node.world.reply("c1-1", "three");
+    wait(1).await;
+    assert_eq!(node.sent(CHAT), ["three"]);
+    assert_eq!(node.events(1), ["conversation.channel_changed"; 2]);
+    node.write(MAIL, ADDRESS, "I prefer mail").await;
+    assert_eq!(account_of(&node, "c1-1").await, MAIL);
+}
+
+#[tokio::test(start_paused = true)]
+async fn hanging_provider_is_down_within_5_s_and_blocks_no_other_channel() {
+    let node = linked().await;
+    let messages = (0..70)
+        .map(|it| adapters::Event::Message(crate::fixture_test::written(&format!("u{it}"), "hi")));
+    assert_eq!(node.post(CHAT, "signed", messages.collect()).await, 200);
+    node.write(MAIL, "bob@example.com", "hello").await;
+    node.world.provider(CHAT, |it| it.hangs = true);
+    (1..=71).for_each(|number| node.world.reply(&format!("c1-{number}"), "stuck"));
+    node.world.reply("c2-72", "free");
+    wait(1).await;
+    assert_eq!(node.sent(MAIL), ["free"]);
+    wait(4).await;
+    assert_eq!(node.events(0), ["channel.down"]);
+    wait(2).await;
+    assert_eq!(node.sent(MAIL)[2], "stuck");
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_site_sends_and_polls_for_one_that_is_cut_off() {
+    let node = linked().await;
+    for account in [CHAT, MAIL] {
+        node.world.provider(account, |it| it.cut.insert("fra"));
+    }
+    node.world.reply("c1-1", "one");
+    node.write(MAIL, "bob@example.com", "hello").await;
+    wait(5).await;
+    assert_eq!(node.world.provider(CHAT, |it| it.sent[0].0), "iad");
+    assert_eq!(node.world.messages("c2-2").len(), 1);
+    let delivery = node.delivery("c1-1").await;
+    assert_eq!(
+        (delivery.health(), delivery.changes.len()),
+        (ChannelHealth::Degraded, 0)
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn replies_without_a_fallback_wait_even_after_closing_and_without_a_control_quorum() {
+    let node = Fixture::start().await;
+    node.write(CHAT, "ann", "hello").await;
+    node.set_down(CHAT, true);
+    wait(5).await;
+    node.world.reply("c1-1", "one");
+    node.world.reply("c1-1", "two");
+    node.world.close("c1-1");
+    wait(1).await;
+    node.world.group(0).set_quorum(false);
+    node.set_down(CHAT, false);
+    wait(4).await;
+    assert_eq!(node.sent(CHAT), ["one", "two"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn reply_fails_after_a_week_on_a_disabled_account() {
+    let node = Fixture::start().await;
+    node.write(CHAT, "ann", "hello").await;
+    let disable = SetChannelEnabledRequest {
+        request_id: node.id(),
+        account: CHAT.into(),
+        ..Default::default()
+    };
+    node.call(disable).await.unwrap();
+    node.world.reply("c1-1", "one");
+    wait(1).await;
+    node.skip(WEEK_MS).await;
+    assert_eq!(
+        node.delivery("c1-1").await.statuses[0].state(),
+        DeliveryState::Failed
+    );
+    assert!(node.sent(CHAT).is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn identity_with_its_own_conversation_is_not_taken_over() {
+    let node = linked().await;
+    node.write(MAIL, ADDRESS, "another matter").await;
+    node.set_down(CHAT, true);
+    wait(5).await;
+    assert_eq!(account_of(&node, "c1-1").await, CHAT);
+}
+
+#[tokio::test(start_paused = true)]
+async fn conversation_does_not_return_to_a_closed_window() {
+    let node = linked().await;
+    node.set_down(CHAT, true);
+    wait(5).await;
+    node.skip(HOUR_MS).await;
+    node.set_down(CHAT, false);
+    wait(15).await;
+    assert_eq!(account_of(&node, "c1-1").await, MAIL);
+}
+
+#[tokio::test(start_paused = true)]
+async fn staff_move_only_to_verified_identities_and_the_route_stays() {
+    let node = linked().await;
+    let moving = |address: &str| MoveConversationRequest {
+        request_id: node.id(),
+        conversation_id: "c1-1".into(),
+        account: MAIL.into(),
+        address: address.into(),
+    };
+    let refused = node.call(moving("eve@example.com")).await.unwrap_err();
+    assert_eq!(refused.reason(), ErrorReason::NotAllowed);
+    node.call(moving(ADDRESS)).await.unwrap();
+    wait(12).await;
+    assert_eq!(account_of(&node, "c1-1").await, MAIL);
+    assert_eq!(node.delivery("c1-1").await.alternatives[0].account, CHAT);
+}
+
+#[tokio::test(start_paused = true)]
+async fn resume_link_works_once_and_expires() {
+    let node = linked().await;
+    let create = || async {
+        let request = CreateResumeLinkRequest {
+            request_id: node.id(),
+            conversation_id: "c1-1".into(),
+        };
+        node.call(request)
+            .await
+            .unwrap()
+            .url
+            .split_once('#')
+            .unwrap()
+            .1
+            .to_owned()
+    };
+    let (token, unused) = (create().await, create().await);
+    let request = redeeming(&node, &token);
+    for _ in 0..2 {
+        assert_eq!(
+            node.call(request.clone()).await.unwrap().visitor_token,
+            "ann c1-1"
+        );
+    }
+    for invalid in [token, unused.replacen("c1-1", "c1-2", 1)] {
+        let refused = node.call(redeeming(&node, &invalid)).await.unwrap_err();
+        assert_eq!(refused.reason(), ErrorReason::Unauthenticated);
+    }
+    node.world.reply("c1-1", "in the widget");
+    node.skip(HOUR_MS).await;
+    let refused = node.call(redeeming(&node, &unused)).await.unwrap_err();
+    assert_eq!(refused.reason(), ErrorReason::TokenExpired);
+    node.write(CHAT, "ann", "back").await;
+    node.world.reply("c1-1", "in the chat");
+    wait(1).await;
+    assert_eq!(node.sent(CHAT), ["in the chat"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn widget_fallback_is_offered_to_its_visitor_and_keeps_unseen_replies() {
+    let node = Fixture::start().await;
+    node.link("ann", WEB, "user-1");
+    node.write(CHAT, "ann", "hello").await;
+    node.set_down(CHAT, true);
+    node.world.reply("c1-1", "one");
+    wait(5).await;
+    for (name, finds) in [("user-1", true), ("user-2", false)] {
+        let visitor = Principal {
+            role: Role::Customer.into(),
+            account: WEB.into(),
+            name: name.into(),
+            verified: true,
+            ..Default::default()
+        };
+        let found = node.call_as(
+            visitor,
+            FindMovedConversationRequest {
+                request_id: node.id(),
+            },
+        );
+        assert_eq!(!found.await.unwrap().token.is_empty(), finds);
+    }
+    node.set_down(CHAT, false);
+    wait(15).await;
+    assert_eq!(node.sent(CHAT), ["one"]);
+}

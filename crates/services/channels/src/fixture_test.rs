@@ -1,1 +1,714 @@
-//! Tests.
+//! Two nodes in two sites, with a fake engine, fake providers and fake links.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use adapters::*;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use ports::RecordStore as _;
+use proto_api::rpc::{Rpc, decode_response};
+use proto_api::v1::customer_transcript_item::Content;
+use proto_api::v1::{self as api, ConversationState, ErrorReason, Principal, Refusal, author};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{not_found, quorum_lost, refusal};
+use requests::methods::{Dispatch, Handlers, MethodTable};
+use service_kit::testing::{self, MemoryStore, admin_call};
+use service_kit::{
+    Address, ClusterNode, CustomerProfile, PeerHandler, PeerHandlers, Registry, Runner,
+    ServiceContext,
+};
+use tokio::time::{Instant, sleep};
+use tower::ServiceExt as _;
+use types::routing_config::RoutingConfig;
+
+use crate::health::event;
+use crate::model::identity;
+use crate::v1;
+
+/// A messenger with a reply window of an hour and a quota of 5.
+pub(crate) const CHAT: &str = "app-cn";
+/// A polled mailbox.
+pub(crate) const MAIL: &str = "mail-de";
+pub(crate) const WEB: &str = "web-de";
+const SITES: [&str; 2] = ["fra", "iad"];
+
+static SPEC: AdapterSpec = AdapterSpec {
+    name: "fake",
+    display_name: "Fake",
+    description: "",
+    experimental: false,
+    options: &[OptionSpec::required("token", "").secret()],
+};
+
+#[derive(Default)]
+pub(crate) struct Provider {
+    /// The sites that cannot reach the provider.
+    pub(crate) cut: BTreeSet<&'static str>,
+    pub(crate) hangs: bool,
+    /// The errors of the next sends.
+    pub(crate) errors: Vec<ProviderError>,
+    pub(crate) inbox: Vec<Event>,
+    pub(crate) sent: Vec<(&'static str, OutboundMessage)>,
+}
+
+#[derive(Default)]
+pub(crate) struct Conversation {
+    pub(crate) summary: api::ConversationSummary,
+    items: Vec<Content>,
+    times: Vec<u64>,
+}
+
+/// Everything outside the service.
+pub(crate) struct World {
+    pub(crate) memory: std::sync::OnceLock<Arc<MemoryStore>>,
+    pub(crate) providers: Mutex<BTreeMap<String, Provider>>,
+    pub(crate) conversations: Mutex<Vec<Conversation>>,
+    /// Groups of identities that are the same person.
+    pub(crate) people: Mutex<Vec<Vec<Address>>>,
+    pub(crate) skipped_ms: Mutex<u64>,
+    config: Arc<RoutingConfig>,
+    peers: [PeerHandlers; 2],
+    start: Instant,
+}
+
+impl platform::WallClock for World {
+    fn now_ms(&self) -> u64 {
+        1_767_225_600_000 + self.start.elapsed().as_millis() as u64 + *self.skipped_ms.lock()
+    }
+}
+
+impl service_kit::ClusterView for World {
+    fn routing_config(&self) -> Option<Arc<RoutingConfig>> {
+        Some(self.config.clone())
+    }
+
+    fn first_cell(&self) -> Option<u32> {
+        Some(1)
+    }
+
+    fn cell_for_customer(&self, account: &str, _: &str) -> Result<u32, Refusal> {
+        Ok(if account == MAIL { 2 } else { 1 })
+    }
+
+    fn previous_cells(&self, _: &str) -> Vec<u32> {
+        Vec::new()
+    }
+
+    fn nodes(&self) -> Vec<ClusterNode> {
+        let node = |site: &str| ClusterNode {
+            name: site.to_owned(),
+            site: site.to_owned(),
+            public_url: format!("https://{site}.example.com"),
+            is_reachable: true,
+            is_drained: false,
+        };
+        SITES.map(node).to_vec()
+    }
+}
+
+#[async_trait::async_trait]
+impl service_kit::Customers for World {
+    async fn find(&self, identity: &Address) -> Result<Option<CustomerProfile>, Refusal> {
+        let person = self
+            .people
+            .lock()
+            .iter()
+            .find(|it| it.contains(identity))
+            .cloned();
+        Ok(person.map(|person| CustomerProfile {
+            verified: person.into_iter().filter(|it| it != identity).collect(),
+            language: "de".to_owned(),
+            ..CustomerProfile::default()
+        }))
+    }
+}
+
+#[async_trait::async_trait]
+impl service_kit::Files for World {
+    fn size_bytes_max(&self) -> u64 {
+        1024
+    }
+
+    async fn put(&self, _: &Address, name: &str, _: Bytes) -> Result<api::Attachment, Refusal> {
+        match name.ends_with(".exe") {
+            true => Err(refusal(ErrorReason::NotAllowed, "the type is not allowed")),
+            false => Ok(api::Attachment {
+                id: name.to_owned(),
+                ..Default::default()
+            }),
+        }
+    }
+
+    async fn get(&self, _: &Address, _: &str) -> Result<(api::Attachment, Bytes), Refusal> {
+        Ok(Default::default())
+    }
+
+    fn url(&self, _: &Address, id: &str, _: u64) -> Result<String, Refusal> {
+        Ok(id.to_owned())
+    }
+}
+
+impl service_kit::VisitorTokens for World {
+    fn issue(&self, customer: &Address, id: &str) -> Result<(String, u64), Refusal> {
+        Ok((format!("{} {id}", customer.customer), 1))
+    }
+}
+
+/// One site's view of the world: its peers, its adapter factory and its adapters.
+#[derive(Clone)]
+struct Site {
+    world: Arc<World>,
+    index: usize,
+    account: String,
+}
+
+#[async_trait::async_trait]
+impl service_kit::Peers for Site {
+    fn serve(&self, method: &'static str, handler: &Arc<dyn PeerHandler>) {
+        self.world.peers[self.index].insert(method, handler);
+    }
+
+    async fn call(
+        &self,
+        node: &str,
+        method: &'static str,
+        request: Bytes,
+        limit: Duration,
+    ) -> Result<Bytes, Refusal> {
+        let call = self.world.peers[usize::from(node == SITES[1])].handle(method, request);
+        tokio::time::timeout(limit, call)
+            .await
+            .map_err(|_| quorum_lost())?
+    }
+}
+
+#[async_trait::async_trait]
+impl AdapterFactory for Site {
+    fn spec(&self) -> &'static AdapterSpec {
+        &SPEC
+    }
+
+    async fn build(
+        &self,
+        account: &str,
+        _: &Options,
+        _: &platform::Env,
+    ) -> Result<Arc<dyn Adapter>, OptionError> {
+        Ok(Arc::new(Self {
+            account: account.to_owned(),
+            ..self.clone()
+        }))
+    }
+}
+
+#[async_trait::async_trait]
+impl Adapter for Site {
+    fn capabilities(&self) -> Capabilities {
+        let is_mail = self.account == MAIL;
+        Capabilities {
+            polls: is_mail,
+            reply_window: (!is_mail).then_some(Duration::from_secs(3_600)),
+            reply_quota: (!is_mail).then_some(5),
+            text_bytes_max: if is_mail { 10_000 } else { 20 },
+            combines_files: is_mail,
+            templates: !is_mail,
+            sender_is_forgeable: is_mail,
+            probe_interval: Duration::from_secs(1),
+        }
+    }
+
+    fn receive(&self, request: &WebhookRequest) -> Result<Webhook, Unauthentic> {
+        if request.body != "signed" {
+            return Err(Unauthentic("wrong signature"));
+        }
+        let events = self
+            .world
+            .provider(&self.account, |it| std::mem::take(&mut it.inbox));
+        Ok(Webhook {
+            events,
+            ..Webhook::default()
+        })
+    }
+
+    async fn poll(&self, cursor: &str) -> Result<Polled, ProviderError> {
+        self.probe().await?;
+        let inbox = self.world.provider(&self.account, |it| it.inbox.clone());
+        let events = inbox[cursor.parse().unwrap_or(0)..].to_vec();
+        Ok(Polled {
+            events,
+            cursor: inbox.len().to_string(),
+        })
+    }
+
+    async fn download(&self, _: &str, _: usize) -> Result<Bytes, ProviderError> {
+        self.probe().await.map(|()| Bytes::new())
+    }
+
+    async fn send(&self, message: &OutboundMessage) -> Result<String, ProviderError> {
+        self.probe().await?;
+        self.world.provider(&self.account, |it| {
+            it.errors.pop().map_or(Ok(()), Err)?;
+            it.sent.push((SITES[self.index], message.clone()));
+            Ok(message.text.clone())
+        })
+    }
+
+    async fn probe(&self) -> Result<(), ProviderError> {
+        if self.world.provider(&self.account, |it| it.hangs) {
+            std::future::pending::<()>().await;
+        }
+        match self
+            .world
+            .provider(&self.account, |it| it.cut.contains(SITES[self.index]))
+        {
+            true => Err(ProviderError::Unavailable("connection refused".to_owned())),
+            false => Ok(()),
+        }
+    }
+}
+
+fn message(kind: author::Kind, text: &str, attachments: &[api::Attachment]) -> Content {
+    Content::Message(api::CustomerMessage {
+        author: Some(api::CustomerAuthor {
+            kind: kind.into(),
+            ..Default::default()
+        }),
+        text: text.to_owned(),
+        attachments: attachments.to_vec(),
+        ..Default::default()
+    })
+}
+
+fn cell_of(id: &str) -> u32 {
+    crate::service::locate(id).unwrap().0
+}
+
+impl World {
+    pub(crate) fn provider<T>(&self, account: &str, change: impl FnOnce(&mut Provider) -> T) -> T {
+        change(self.providers.lock().entry(account.to_owned()).or_default())
+    }
+
+    pub(crate) fn group(&self, group: u32) -> &testing::MemoryGroup {
+        &self.memory.get().unwrap().groups[group as usize]
+    }
+
+    fn with<T>(&self, id: &str, change: impl FnOnce(&mut Conversation) -> T) -> Result<T, Refusal> {
+        let mut all = self.conversations.lock();
+        let found = all.iter_mut().find(|it| it.summary.conversation_id == id);
+        found
+            .map(change)
+            .ok_or_else(|| not_found("conversation", id))
+    }
+
+    pub(crate) fn summary(&self, id: &str) -> api::ConversationSummary {
+        self.with(id, |it| it.summary.clone()).unwrap()
+    }
+
+    fn emit(&self, id: &str, kind: &str) {
+        let summary = self.summary(id);
+        let data = [
+            ("account", &*summary.account),
+            ("asynchronous", &summary.asynchronous.to_string()),
+        ];
+        self.group(cell_of(id))
+            .append_event(event(kind, id, &data), platform::WallClock::now_ms(self));
+    }
+
+    fn append(&self, id: &str, content: Content) {
+        let append = |it: &mut Conversation| {
+            it.items.push(content);
+            it.times.push(platform::WallClock::now_ms(self));
+            it.summary.last_sequence += 1;
+        };
+        self.with(id, append).unwrap();
+        self.emit(id, "message.created");
+    }
+
+    pub(crate) fn reply(&self, id: &str, text: &str) {
+        self.append(id, message(author::Kind::Agent, text, &[]));
+    }
+
+    pub(crate) fn notice(&self, id: &str, text: &str) {
+        let kind = api::conversation_change::Kind::Notice.into();
+        self.append(
+            id,
+            Content::Change(api::CustomerConversationChange {
+                kind,
+                by: None,
+                text: text.to_owned(),
+            }),
+        );
+    }
+
+    pub(crate) fn close(&self, id: &str) {
+        self.with(id, |it| it.summary.set_state(ConversationState::Closed))
+            .unwrap();
+        self.emit(id, "conversation.closed");
+    }
+
+    /// Returns the text and the number of files of each of a conversation's messages.
+    pub(crate) fn messages(&self, id: &str) -> Vec<(String, usize)> {
+        let items = self.with(id, |it| it.items.clone()).unwrap().into_iter();
+        let message = |item| match item {
+            Content::Message(it) => Some((it.text, it.attachments.len())),
+            Content::Change(_) => None,
+        };
+        items.filter_map(message).collect()
+    }
+
+    async fn attach(&self, cell: u32, call: &ForwardCall) -> Result<(), Refusal> {
+        if !call.attached_txn.is_empty() {
+            let txn = codec::records::decode_txn(&call.attached_txn).unwrap();
+            let result = self.memory.get().unwrap().commit(cell, txn).await?;
+            result.map_err(|_| crate::service::conflict())?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn open(
+        &self,
+        request: &api::OpenRequest,
+        call: &ForwardCall,
+    ) -> Result<api::OpenResponse, Refusal> {
+        requests::validate::text_or_empty(&request.text)?;
+        let cell = service_kit::ClusterView::cell_for_customer(self, &request.account, "")?;
+        self.attach(cell, call).await?;
+        let mut all = self.conversations.lock();
+        let mut open = all
+            .iter()
+            .map(|it| &it.summary)
+            .filter(|it| it.state() != ConversationState::Closed);
+        let found =
+            open.find(|it| it.account == request.account && it.customer == request.customer);
+        let existing = found.is_some();
+        let id = found.map_or(format!("c{cell}-{}", all.len() + 1), |it| {
+            it.conversation_id.clone()
+        });
+        if !existing {
+            let summary = api::ConversationSummary {
+                conversation_id: id.clone(),
+                state: ConversationState::Queued.into(),
+                account: request.account.clone(),
+                customer: request.customer.clone(),
+                agent: request.agent.clone(),
+                asynchronous: request.asynchronous,
+                opened_wall_ms: platform::WallClock::now_ms(self),
+                ..Default::default()
+            };
+            all.push(Conversation {
+                summary,
+                ..Default::default()
+            });
+        }
+        drop(all);
+        self.append(
+            &id,
+            message(author::Kind::Customer, &request.text, &request.attachments),
+        );
+        Ok(api::OpenResponse {
+            conversation_id: id,
+            existing,
+            ..Default::default()
+        })
+    }
+
+    async fn send(
+        &self,
+        request: &api::SendRequest,
+        call: &ForwardCall,
+    ) -> Result<api::SendResponse, Refusal> {
+        let id = &request.conversation_id;
+        if self.summary(id).state() == ConversationState::Closed {
+            return Err(refusal(ErrorReason::ConversationClosed, "closed"));
+        }
+        self.attach(cell_of(id), call).await?;
+        self.append(
+            id,
+            message(author::Kind::Customer, &request.text, &request.attachments),
+        );
+        Ok(Default::default())
+    }
+
+    async fn transcript(
+        &self,
+        request: &api::GetTranscriptRequest,
+    ) -> Result<api::GetTranscriptResponse, Refusal> {
+        self.with(&request.conversation_id, |it| {
+            let item = |index: usize| api::CustomerTranscriptItem {
+                sequence: index as u64 + 1,
+                wall_ms: it.times[index],
+                content: Some(it.items[index].clone()),
+                at_ms: 0,
+            };
+            let conversation = api::CustomerConversationSummary {
+                state: it.summary.state,
+                account: it.summary.account.clone(),
+                customer: it.summary.customer.clone(),
+                opened_wall_ms: it.summary.opened_wall_ms,
+                last_sequence: it.summary.last_sequence,
+                ..Default::default()
+            };
+            let items = (request.after_sequence as usize..it.items.len())
+                .map(item)
+                .collect();
+            api::GetTranscriptResponse {
+                conversation: Some(conversation),
+                items,
+                has_more: false,
+            }
+        })
+    }
+}
+
+fn engine(handlers: &mut Handlers<Arc<World>>) {
+    handlers.add::<api::OpenRequest>(|it, request, call| Box::pin(it.open(request, call)));
+    handlers.add::<api::SendRequest>(|it, request, call| Box::pin(it.send(request, call)));
+    handlers.add::<api::GetTranscriptRequest>(|it, request, _| Box::pin(it.transcript(request)));
+    handlers.add::<api::GetConversationRequest>(|it, request, _| {
+        let conversation = Some(it.summary(&request.conversation_id));
+        Box::pin(async {
+            Ok(api::GetConversationResponse {
+                conversation,
+                ..Default::default()
+            })
+        })
+    });
+    handlers.add::<api::ListConversationsRequest>(|it, _, _| {
+        let conversations = it
+            .conversations
+            .lock()
+            .iter()
+            .map(|it| it.summary.clone())
+            .collect();
+        Box::pin(async {
+            Ok(api::ListConversationsResponse {
+                conversations,
+                ..Default::default()
+            })
+        })
+    });
+    handlers.add::<api::CloseRequest>(|it, request, _| {
+        it.close(&request.conversation_id);
+        Box::pin(async { Ok(Default::default()) })
+    });
+    handlers.add::<api::KeepWaitingRequest>(|it, request, _| {
+        let kept = it.with(&request.conversation_id, |it| {
+            it.summary.asynchronous = true
+        });
+        Box::pin(async { kept.map(|()| Default::default()) })
+    });
+    handlers.add::<api::PostNoticeRequest>(|it, request, call| {
+        Box::pin(async move {
+            it.attach(cell_of(&request.conversation_id), call).await?;
+            it.notice(&request.conversation_id, &request.text);
+            Ok(Default::default())
+        })
+    });
+}
+
+pub(crate) struct Fixture {
+    pub(crate) world: Arc<World>,
+    pub(crate) context: ServiceContext,
+    pub(crate) metrics: telemetry::metrics::Registry,
+    methods: MethodTable,
+    router: axum::Router,
+    _alive: (Registry, Arc<dyn service_kit::Dispatcher>),
+}
+
+pub(crate) fn written(sender: &str, text: &str) -> InboundMessage {
+    InboundMessage {
+        provider_id: crate::model::hash(&[text]),
+        sender: sender.to_owned(),
+        text: text.to_owned(),
+        ..InboundMessage::default()
+    }
+}
+
+pub(crate) async fn wait(seconds: u64) {
+    sleep(Duration::from_secs(seconds)).await;
+}
+
+impl Fixture {
+    /// Starts with [`CHAT`], which falls back to [`MAIL`] and then to [`WEB`].
+    pub(crate) async fn start() -> Self {
+        let world = Arc::new(World {
+            memory: Default::default(),
+            providers: Mutex::default(),
+            conversations: Mutex::default(),
+            people: Mutex::default(),
+            skipped_ms: Mutex::default(),
+            config: Arc::new(codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap()),
+            peers: Default::default(),
+            start: Instant::now(),
+        });
+        let env = platform::Env {
+            clock: world.clone(),
+            ..platform::memory::env(1)
+        };
+        let (base, memory) = testing::context(env, config::Config::default());
+        world.memory.set(memory).ok();
+        let dispatcher = testing::serve_api(&base, Handlers::new(&[engine]), world.clone());
+        let [(context, first), (_, second)] = [0, 1].map(|index| {
+            let site = Arc::new(Site {
+                world: world.clone(),
+                index,
+                account: String::new(),
+            });
+            let context = ServiceContext {
+                node_name: SITES[index].to_owned(),
+                site: SITES[index].to_owned(),
+                cluster: world.clone(),
+                peers: site.clone(),
+                links: Default::default(),
+                ..base.clone()
+            };
+            context
+                .links
+                .files
+                .set(&(world.clone() as Arc<dyn service_kit::Files>));
+            context
+                .links
+                .customers
+                .set(&(world.clone() as Arc<dyn service_kit::Customers>));
+            context
+                .links
+                .visitor_tokens
+                .set(&(world.clone() as Arc<dyn service_kit::VisitorTokens>));
+            let mut registry = Registry::default();
+            crate::register(&context, &mut registry, vec![site]);
+            (context, registry)
+        });
+        Runner::start(&context, first.workers, first.timers);
+        let (router, methods, metrics) = (first.routes[0].clone(), first.methods, first.metrics);
+        let fixture = Self {
+            world,
+            context,
+            metrics,
+            methods,
+            router,
+            _alive: (second, dispatcher),
+        };
+        fixture
+            .call(fixture.setting(CHAT, &[MAIL, WEB]))
+            .await
+            .unwrap();
+        fixture.call(fixture.setting(MAIL, &[])).await.unwrap();
+        wait(1).await;
+        fixture
+    }
+
+    pub(crate) fn id(&self) -> String {
+        self.context.env.random.uuid()
+    }
+
+    pub(crate) fn setting(&self, account: &str, fallbacks: &[&str]) -> v1::SetChannelRequest {
+        let settings = v1::ChannelSettings {
+            adapter: "fake".to_owned(),
+            options: [("token".to_owned(), "hunter2".to_owned())].into(),
+            fallback_accounts: fallbacks.iter().map(|it| (*it).to_owned()).collect(),
+            hotline: "+49 800 1".to_owned(),
+            templates: vec![v1::MessageTemplate {
+                name: "order".into(),
+                language: "en".into(),
+                text: "Order {{1}}".into(),
+            }],
+            ..Default::default()
+        };
+        v1::SetChannelRequest {
+            request_id: self.id(),
+            account: account.to_owned(),
+            settings: Some(settings),
+            revision: 0,
+        }
+    }
+
+    pub(crate) async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, Refusal> {
+        let admin = admin_call(&request).principal.unwrap();
+        self.call_as(*admin, request).await
+    }
+
+    pub(crate) async fn call_as<R: Rpc>(
+        &self,
+        caller: Principal,
+        request: R,
+    ) -> Result<R::Response, Refusal> {
+        let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
+            panic!("services run on the edge");
+        };
+        let call = ForwardCall {
+            principal: Some(Box::new(caller)),
+            ..ForwardCall::new(&request)
+        };
+        decode_response(handlers.call(&call).await)
+    }
+
+    /// Calls the webhook, and returns the status.
+    pub(crate) async fn post(&self, account: &str, body: &'static str, events: Vec<Event>) -> u16 {
+        self.world.provider(account, |it| it.inbox = events);
+        let request = axum::http::Request::post(format!("/channels/{account}"));
+        let response = self
+            .router
+            .clone()
+            .oneshot(request.body(axum::body::Body::from(body)).unwrap());
+        response.await.unwrap().status().as_u16()
+    }
+
+    /// Delivers an event, and lets the service handle it.
+    pub(crate) async fn deliver(&self, account: &str, event: Event) {
+        match account {
+            MAIL => self.world.provider(MAIL, |it| it.inbox.push(event)),
+            _ => assert_eq!(self.post(account, "signed", vec![event]).await, 200),
+        }
+        wait(1).await;
+    }
+
+    pub(crate) async fn write(&self, account: &str, sender: &str, text: &str) {
+        self.deliver(account, Event::Message(written(sender, text)))
+            .await;
+    }
+
+    /// Verifies that a customer on [`CHAT`] also has another identity.
+    pub(crate) fn link(&self, customer: &str, account: &str, address: &str) {
+        self.world
+            .people
+            .lock()
+            .push(vec![identity(CHAT, customer), identity(account, address)]);
+    }
+
+    pub(crate) fn set_down(&self, account: &str, is_down: bool) {
+        self.world.provider(account, |it| {
+            it.cut = SITES.into_iter().filter(|_| is_down).collect()
+        });
+    }
+
+    pub(crate) fn sent(&self, account: &str) -> Vec<String> {
+        self.world.provider(account, |it| {
+            it.sent.iter().map(|sent| sent.1.text.clone()).collect()
+        })
+    }
+
+    pub(crate) async fn delivery(&self, id: &str) -> v1::GetDeliveryResponse {
+        self.call(v1::GetDeliveryRequest {
+            conversation_id: id.to_owned(),
+        })
+        .await
+        .unwrap()
+    }
+
+    /// Returns the kinds of a group's events that the service has emitted.
+    pub(crate) fn events(&self, group: u32) -> Vec<String> {
+        let records = ports::RecordReplica::records(self.world.group(group));
+        let own = records
+            .events_after(0)
+            .filter(|it| it.event.data.iter().all(|fact| fact.0 != "asynchronous"));
+        own.map(|it| it.event.kind.clone()).collect()
+    }
+
+    /// Moves the wall clock forward, and lets the timers run.
+    pub(crate) async fn skip(&self, ms: u64) {
+        *self.world.skipped_ms.lock() += ms;
+        wait(2).await;
+    }
+}

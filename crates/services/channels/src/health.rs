@@ -78,7 +78,11 @@ impl Monitor {
     pub(crate) fn receive_alarm(&self, has_failed: bool) {
         let mut state = self.state.lock();
         // A breaker that is down keeps its backoff.
-        if let Some(breaker) = state.breaker.as_mut().filter(|it| it.health != ChannelHealth::Down) {
+        if let Some(breaker) = state
+            .breaker
+            .as_mut()
+            .filter(|it| it.health != ChannelHealth::Down)
+        {
             if has_failed {
                 breaker.fail(Instant::now(), Instant::now());
             }
@@ -87,14 +91,20 @@ impl Monitor {
     }
 
     pub(crate) fn receive_state(&self, state: SiteState) {
-        self.state.lock().shared.insert(state.site.clone(), (state, Instant::now()));
+        self.state
+            .lock()
+            .shared
+            .insert(state.site.clone(), (state, Instant::now()));
     }
 
     /// Returns the states that were shared recently, by site.
     fn shared(&self) -> BTreeMap<String, SiteState> {
         let shared = &mut self.state.lock().shared;
         shared.retain(|_, (_, received)| received.elapsed() < SHARED_TTL);
-        shared.iter().map(|(site, (state, _))| (site.clone(), state.clone())).collect()
+        shared
+            .iter()
+            .map(|(site, (state, _))| (site.clone(), state.clone()))
+            .collect()
     }
 }
 
@@ -113,7 +123,8 @@ impl Service {
         };
         let mut nodes = self.context.cluster.nodes();
         nodes.retain(|node| {
-            let is_resident = SiteId::new(&node.site).is_ok_and(|site| config.residency.allows(&site));
+            let is_resident =
+                SiteId::new(&node.site).is_ok_and(|site| config.residency.allows(&site));
             is_resident && (node.is_reachable || node.name == self.context.node_name)
         });
         nodes.sort_by_key(|node| (node.site.clone(), node.is_drained));
@@ -122,12 +133,13 @@ impl Service {
     }
 
     fn recorded_state(&self, account: &str, site: &str) -> SiteState {
-        self.control(&format!("{account}/{site}")).unwrap_or_else(|| SiteState {
-            account: account.to_owned(),
-            site: site.to_owned(),
-            health: ChannelHealth::Up.into(),
-            ..SiteState::default()
-        })
+        self.control(&format!("{account}/{site}"))
+            .unwrap_or_else(|| SiteState {
+                account: account.to_owned(),
+                site: site.to_owned(),
+                health: ChannelHealth::Up.into(),
+                ..SiteState::default()
+            })
     }
 
     pub(crate) fn sites(&self, account: &str) -> Vec<Site> {
@@ -136,13 +148,19 @@ impl Service {
             let recorded = self.recorded_state(account, &node.site);
             let shared = shared.remove(&node.site);
             let newer = shared.filter(|shared| shared.since_wall_ms > recorded.since_wall_ms);
-            Site { state: newer.unwrap_or(recorded), node }
+            Site {
+                state: newer.unwrap_or(recorded),
+                node,
+            }
         };
         self.probers(account).into_iter().map(site).collect()
     }
 
     fn health_of_sites(&self, account: &str) -> ChannelHealth {
-        let states = self.sites(account).into_iter().map(|site| site.state.health());
+        let states = self
+            .sites(account)
+            .into_iter()
+            .map(|site| site.state.health());
         breaker::overall(&Vec::from_iter(states))
     }
 
@@ -163,7 +181,10 @@ impl Service {
 
     /// Returns true if an account has an adapter that can send.
     pub(crate) fn is_usable(&self, account: &str) -> bool {
-        matches!(self.health(account), ChannelHealth::Up | ChannelHealth::Degraded)
+        matches!(
+            self.health(account),
+            ChannelHealth::Up | ChannelHealth::Degraded
+        )
     }
 
     /// Probes for as long as this node is its site's prober.
@@ -172,14 +193,18 @@ impl Service {
         let (monitor, mut is_requested) = (&local.monitor, false);
         loop {
             let (probers, started) = (self.probers(account), Instant::now());
-            if !probers.iter().any(|node| node.name == self.context.node_name) {
+            if !probers
+                .iter()
+                .any(|node| node.name == self.context.node_name)
+            {
                 monitor.state.lock().breaker = None;
                 sleep(5 * TICK).await;
                 continue;
             }
             let interval = self.probe_once(account, monitor, is_requested).await;
             sleep_until(started + interval.clamp(TICK, RETRY_INTERVAL)).await;
-            let request = tokio::time::timeout_at(started + interval, monitor.probe_requested.notified());
+            let request =
+                tokio::time::timeout_at(started + interval, monitor.probe_requested.notified());
             is_requested = request.await.is_ok();
         }
     }
@@ -188,14 +213,25 @@ impl Service {
     async fn probe_once(&self, account: &str, monitor: &Monitor, is_requested: bool) -> Duration {
         let recorded = self.recorded_state(account, &self.context.site).health();
         let create = || Breaker::new(recorded);
-        let limit = monitor.state.lock().breaker.get_or_insert_with(create).probe_timeout;
+        let limit = monitor
+            .state
+            .lock()
+            .breaker
+            .get_or_insert_with(create)
+            .probe_timeout;
         let (connection, started) = (self.connect(account).await, Instant::now());
         let probe = async {
-            let connection = connection.as_ref().map_err(|refused| refused.message.clone())?;
-            connection.adapter.probe().await.or_else(|error| match error {
-                adapters::ProviderError::RetryAfter(_) => Ok(()),
-                error => Err(error.to_string()),
-            })
+            let connection = connection
+                .as_ref()
+                .map_err(|refused| refused.message.clone())?;
+            connection
+                .adapter
+                .probe()
+                .await
+                .or_else(|error| match error {
+                    adapters::ProviderError::RetryAfter(_) => Ok(()),
+                    error => Err(error.to_string()),
+                })
         };
         // A requested probe raises no alarm when it is slow, or the sites would never stop.
         let result = match is_requested {
@@ -265,7 +301,8 @@ impl Service {
             was_shared = !matches!(committed, Ok(Ok(_)));
             if was_shared {
                 let nodes = self.context.cluster.nodes();
-                let share = |node| self.relay(node, account, Action::State(state.clone()), NOTIFY_TIMEOUT);
+                let share =
+                    |node| self.relay(node, account, Action::State(state.clone()), NOTIFY_TIMEOUT);
                 join_all(nodes.iter().map(|node| share(&node.name))).await;
                 sleep(5 * TICK).await;
             }
@@ -288,7 +325,10 @@ impl Service {
         let account = records.get::<Account>(name).ok()??;
         let config = self.configured(name).ok()?;
         let stored = records.get::<Health>(name).ok()?;
-        let before = stored.as_ref().map(|it| it.value.clone()).unwrap_or_default();
+        let before = stored
+            .as_ref()
+            .map(|it| it.value.clone())
+            .unwrap_or_default();
         let health = match account.value.disabled {
             true => ChannelHealth::Disabled,
             false => self.health_of_sites(name),
@@ -309,7 +349,9 @@ impl Service {
             }
             writes.event(health_event(name, config.site.as_str(), health));
         }
-        writes.require_unchanged(&account).create_or_update(stored.as_ref(), &after);
+        writes
+            .require_unchanged(&account)
+            .create_or_update(stored.as_ref(), &after);
         Some(writes)
     }
 }
@@ -322,12 +364,18 @@ pub(crate) fn health_event(account: &str, site: &str, health: ChannelHealth) -> 
         ChannelHealth::Unspecified => ("channel.up", "deleted"),
         ChannelHealth::Up | ChannelHealth::Degraded => ("channel.up", "recovered"),
     };
-    event(kind, account, &[("account", account), ("site", site), ("cause", cause)])
+    event(
+        kind,
+        account,
+        &[("account", account), ("site", site), ("cause", cause)],
+    )
 }
 
 /// Creates a feed event of the system.
 pub(crate) fn event(kind: &str, subject: &str, data: &[(&str, &str)]) -> Event {
-    let data = data.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+    let data = data
+        .iter()
+        .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
     Event {
         kind: kind.to_owned(),
         subject: subject.to_owned(),

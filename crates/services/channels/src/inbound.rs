@@ -42,7 +42,9 @@ struct Arrival<'a> {
 
 impl Arrival<'_> {
     fn owner(&self) -> Address {
-        self.joins.as_ref().map_or_else(|| self.sender.clone(), Routing::owner)
+        self.joins
+            .as_ref()
+            .map_or_else(|| self.sender.clone(), Routing::owner)
     }
 }
 
@@ -51,9 +53,18 @@ fn is_permanent(refused: &Refusal) -> bool {
     use ErrorReason as R;
     let is_about_the_message = matches!(
         refused.reason(),
-        R::AccountNotFound | R::ConversationClosed | R::ConversationFull | R::FieldInvalid
-            | R::MessageEmpty | R::MessageMalformed | R::MessageTooLarge | R::NotAllowed
-            | R::QueueClosed | R::QueueNotFound | R::StateMachineFault | R::WrongState
+        R::AccountNotFound
+            | R::ConversationClosed
+            | R::ConversationFull
+            | R::FieldInvalid
+            | R::MessageEmpty
+            | R::MessageMalformed
+            | R::MessageTooLarge
+            | R::NotAllowed
+            | R::QueueClosed
+            | R::QueueNotFound
+            | R::StateMachineFault
+            | R::WrongState
     );
     is_about_the_message && refused.retry_after_ms == 0
 }
@@ -70,7 +81,9 @@ fn as_rejected(message: &InboundMessage, reason: &str) -> Rejected {
     Rejected {
         sender: message.sender.clone(),
         reason: reason.to_owned(),
-        raw: truncate(&message.text, crate::rejected::RAW_BYTES_MAX).to_owned().into(),
+        raw: truncate(&message.text, crate::rejected::RAW_BYTES_MAX)
+            .to_owned()
+            .into(),
         size_bytes: message.text.len() as u64,
     }
 }
@@ -80,7 +93,11 @@ impl Service {
     ///
     /// # Errors
     /// Fails if the provider must deliver the events again.
-    pub(crate) async fn accept_all(&self, account: &str, events: Vec<Event>) -> Result<(), Refusal> {
+    pub(crate) async fn accept_all(
+        &self,
+        account: &str,
+        events: Vec<Event>,
+    ) -> Result<(), Refusal> {
         let (mut result, mut blocked) = (Ok(()), BTreeSet::new());
         for event in &events {
             let stored = match event {
@@ -110,14 +127,20 @@ impl Service {
                 Ok(())
             }
             Err(refused) if is_permanent(&refused) => {
-                self.reject(account, &id, &as_rejected(message, &refused.message)).await
+                self.reject(account, &id, &as_rejected(message, &refused.message))
+                    .await
             }
             Err(refused) => Err(refused),
         }
     }
 
     /// Returns the result for the metric.
-    async fn store_message(&self, id: &str, sender: Address, message: &InboundMessage) -> Result<&'static str, Refusal> {
+    async fn store_message(
+        &self,
+        id: &str,
+        sender: Address,
+        message: &InboundMessage,
+    ) -> Result<&'static str, Refusal> {
         validate::customer_id(&sender.customer)?;
         for cell in self.cells_of(&sender)? {
             if self.get_available::<Seen>(cell, id).await?.is_some() {
@@ -125,7 +148,13 @@ impl Service {
             }
         }
         let (joins, is_verified) = self.destination(&sender, message).await?;
-        let arrival = Arrival { id: id.to_owned(), message, sender, joins, is_verified };
+        let arrival = Arrival {
+            id: id.to_owned(),
+            message,
+            sender,
+            joins,
+            is_verified,
+        };
         if message.is_automatic && arrival.joins.as_ref().is_none_or(|it| it.is_closed) {
             return Err(automatic_refusal());
         }
@@ -135,7 +164,11 @@ impl Service {
         }
         if message.text.len() > compose::TOTAL_BYTES_MAX {
             let rest = &message.text[truncate(&message.text, compose::TOTAL_BYTES_MAX).len()..];
-            let rest = InboundMessage { sender: message.sender.clone(), text: rest.to_owned(), ..Default::default() };
+            let rest = InboundMessage {
+                sender: message.sender.clone(),
+                text: rest.to_owned(),
+                ..Default::default()
+            };
             let rejected = as_rejected(&rest, "this is the rest of a message that was shortened");
             self.reject(&arrival.sender.account, id, &rejected).await?;
         }
@@ -143,12 +176,17 @@ impl Service {
         let (last, home) = (parts.len() - 1, self.cell_of(&arrival.sender)?);
         let mut cell = home;
         for (index, part) in parts.into_iter().enumerate() {
-            cell = self.store_part(&arrival, part, (index, index == last)).await?;
+            cell = self
+                .store_part(&arrival, part, (index, index == last))
+                .await?;
         }
         if cell != home {
             // A redelivery is recognized in the sender's cell, even after the alias has ended.
             let mut writes = Transaction::default();
-            writes.put(&Seen { id: arrival.id, wall_ms: self.now_ms() });
+            writes.put(&Seen {
+                id: arrival.id,
+                wall_ms: self.now_ms(),
+            });
             self.commit(home, writes).await?;
         }
         Ok("accepted")
@@ -156,18 +194,25 @@ impl Service {
 
     /// Returns the conversation that a message belongs to, if it is not simply the sender's own,
     /// and whether the sender is a verified identity of its customer.
-    async fn destination(&self, sender: &Address, message: &InboundMessage) -> Result<(Option<Routing>, bool), Refusal> {
+    async fn destination(
+        &self,
+        sender: &Address,
+        message: &InboundMessage,
+    ) -> Result<(Option<Routing>, bool), Refusal> {
         let tokens = message.reply_tokens.iter().take(8);
-        let mut genuine = tokens.filter_map(|token| tokens::replied_to(&self.context, &sender.account, token));
+        let mut genuine =
+            tokens.filter_map(|token| tokens::replied_to(&self.context, &sender.account, token));
         let answered = match genuine.next() {
             Some(conversation_id) => self.routing(conversation_id).await?,
             None => None,
         };
-        let is_verified = |routing: &Routing| routing.aliases.iter().any(|it| it.identity() == *sender);
+        let is_verified =
+            |routing: &Routing| routing.aliases.iter().any(|it| it.identity() == *sender);
         if let Some(open) = answered.as_ref().filter(|it| !it.is_closed) {
             return Ok((Some(open.clone()), is_verified(open)));
         }
-        let (own, aliased) = futures::try_join!(self.open_routing(sender), self.aliased_routing(sender))?;
+        let (own, aliased) =
+            futures::try_join!(self.open_routing(sender), self.aliased_routing(sender))?;
         if let Some(own) = own {
             return Ok((message.is_automatic.then_some(own), false));
         }
@@ -182,11 +227,18 @@ impl Service {
     /// Such a sender can write to the conversation, but does not receive its replies.
     fn is_own_route(&self, arrival: &Arrival<'_>) -> bool {
         let route = self.route_to(&arrival.sender);
-        arrival.is_verified || arrival.joins.as_ref().is_none_or(|routing| routing.knows(&route))
+        arrival.is_verified
+            || arrival
+                .joins
+                .as_ref()
+                .is_none_or(|routing| routing.knows(&route))
     }
 
     /// Returns the stored files, and a remark for each one that was refused.
-    async fn store_files(&self, arrival: &Arrival<'_>) -> Result<(Vec<Attachment>, Vec<String>), Refusal> {
+    async fn store_files(
+        &self,
+        arrival: &Arrival<'_>,
+    ) -> Result<(Vec<Attachment>, Vec<String>), Refusal> {
         let (mut stored, mut remarks) = (Vec::new(), Vec::new());
         let (files, deadline) = (&arrival.message.files, Instant::now() + DOWNLOADS_TIMEOUT);
         for file in files.iter().take(FILES_MAX) {
@@ -194,18 +246,29 @@ impl Service {
                 Ok(attachment) => stored.push(attachment),
                 Err(reason) => {
                     let name = truncate(&file.name, SHORT_BYTES_MAX).replace(char::is_control, " ");
-                    remarks.push(format!("The file {name} was not accepted: {}", truncate(&reason, 256)));
+                    remarks.push(format!(
+                        "The file {name} was not accepted: {}",
+                        truncate(&reason, 256)
+                    ));
                 }
             }
         }
         if files.len() > FILES_MAX {
-            remarks.push(format!("{} more files were not accepted.", files.len() - FILES_MAX));
+            remarks.push(format!(
+                "{} more files were not accepted.",
+                files.len() - FILES_MAX
+            ));
         }
         Ok((stored, remarks))
     }
 
     /// Returns a stored file, or the reason that the message goes on without it.
-    async fn store_file(&self, arrival: &Arrival<'_>, file: &InboundFile, deadline: Instant) -> Result<Result<Attachment, String>, Refusal> {
+    async fn store_file(
+        &self,
+        arrival: &Arrival<'_>,
+        file: &InboundFile,
+        deadline: Instant,
+    ) -> Result<Result<Attachment, String>, Refusal> {
         let (owner, store) = (arrival.owner(), self.context.links.files.get()?);
         if store.size_bytes_max() == 0 {
             return Ok(Err("attachments are disabled".to_owned()));
@@ -230,19 +293,32 @@ impl Service {
         };
         // Some providers redeliver for only a few seconds, so the text does not wait for a file.
         for attempt in 0..DOWNLOAD_ATTEMPTS {
-            let call = self.call_provider(&arrival.sender.account, Action::Download(download.clone()), attempt);
+            let call = self.call_provider(
+                &arrival.sender.account,
+                Action::Download(download.clone()),
+                attempt,
+            );
             match timeout_at(deadline, call).await {
-                Ok(Ok(encoded)) => return Ok(Attachment::decode(&*encoded).map_err(|it| it.to_string())),
+                Ok(Ok(encoded)) => {
+                    return Ok(Attachment::decode(&*encoded).map_err(|it| it.to_string()));
+                }
                 Ok(Err(ProviderError::Refused(reason))) => return Ok(Err(reason)),
                 Ok(Err(_)) if Instant::now() < deadline => sleep(Duration::from_millis(500)).await,
                 _ => break,
             }
         }
-        Ok(Err("it could not be downloaded from the provider".to_owned()))
+        Ok(Err(
+            "it could not be downloaded from the provider".to_owned()
+        ))
     }
 
     /// Sends one part to the engine, and returns the cell that has it.
-    async fn store_part(&self, arrival: &Arrival<'_>, part: Part, (index, is_last): (usize, bool)) -> Result<u32, Refusal> {
+    async fn store_part(
+        &self,
+        arrival: &Arrival<'_>,
+        part: Part,
+        (index, is_last): (usize, bool),
+    ) -> Result<u32, Refusal> {
         let (api, message) = (&self.context.api, arrival.message);
         let request_id = format!("{}-{index}", arrival.id);
         if let Some(routing) = arrival.joins.as_ref().filter(|it| !it.is_closed) {
@@ -255,7 +331,10 @@ impl Service {
                 ..SendRequest::default()
             };
             let cell = locate(&routing.conversation_id)?.0;
-            match api.call_as_system_with_writes(&request, self.records_of(arrival, cell, is_last)).await {
+            match api
+                .call_as_system_with_writes(&request, self.records_of(arrival, cell, is_last))
+                .await
+            {
                 Err(refused) if has_ended(&refused) => {}
                 result => return self.stored_in(cell, arrival, result.map(drop)).await,
             }
@@ -280,19 +359,30 @@ impl Service {
         if validate::name_or_empty("language", &request.language).is_err() {
             request.language.clear();
         }
-        let opened = api.call_as_system_with_writes(&request, self.records_of(arrival, cell, is_last));
+        let opened =
+            api.call_as_system_with_writes(&request, self.records_of(arrival, cell, is_last));
         self.stored_in(cell, arrival, opened.await.map(drop)).await
     }
 
     /// Interprets the engine's answer. Some refusals mean that the message is safe.
-    async fn stored_in(&self, cell: u32, arrival: &Arrival<'_>, result: Result<(), Refusal>) -> Result<u32, Refusal> {
+    async fn stored_in(
+        &self,
+        cell: u32,
+        arrival: &Arrival<'_>,
+        result: Result<(), Refusal>,
+    ) -> Result<u32, Refusal> {
         let Err(refused) = result else {
             return Ok(cell);
         };
         let is_stored = match refused.reason() {
             // A redelivery differs from the first one if a file could be downloaded only once.
             ErrorReason::Spooled | ErrorReason::RequestIdReused => true,
-            ErrorReason::Conflict => self.context.store.get::<Seen>(cell, &arrival.id).await?.is_some(),
+            ErrorReason::Conflict => self
+                .context
+                .store
+                .get::<Seen>(cell, &arrival.id)
+                .await?
+                .is_some(),
             _ => false,
         };
         if is_stored { Ok(cell) } else { Err(refused) }
@@ -303,7 +393,10 @@ impl Service {
         let (message, wall_ms) = (arrival.message, self.now_ms());
         let mut writes = Transaction::default();
         match is_last {
-            true => writes.create(&Seen { id: arrival.id.clone(), wall_ms }),
+            true => writes.create(&Seen {
+                id: arrival.id.clone(),
+                wall_ms,
+            }),
             false => writes.require_absent::<Seen>(&arrival.id),
         };
         if !message.is_automatic && self.is_own_route(arrival) {
@@ -311,7 +404,11 @@ impl Service {
             writes.put(&Contact {
                 id: identity_id(&arrival.sender),
                 wall_ms,
-                thread: if fits { message.thread.clone() } else { String::new() },
+                thread: if fits {
+                    message.thread.clone()
+                } else {
+                    String::new()
+                },
             });
             writes.put(&Heard {
                 id: identity_id(&arrival.owner()),

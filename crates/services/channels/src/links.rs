@@ -25,7 +25,11 @@ fn from_provider(error: ProviderError) -> Refusal {
         ProviderError::RetryAfter(delay) => millis(*delay).max(1),
         ProviderError::Unavailable(_) => 5_000,
     };
-    refusal(ErrorReason::ResourceExhausted, format!("the channel is unavailable: {error}")).retry(retry_ms)
+    refusal(
+        ErrorReason::ResourceExhausted,
+        format!("the channel is unavailable: {error}"),
+    )
+    .retry(retry_ms)
 }
 
 #[async_trait::async_trait]
@@ -43,9 +47,12 @@ impl Channels for Service {
 
     async fn send(&self, to: &Address, key: &str, text: &str) -> Result<(), Refusal> {
         let to = identity(&to.account, &to.customer);
-        self.control::<Account>(&to.account).ok_or_else(|| no_adapter(&to.account))?;
+        self.control::<Account>(&to.account)
+            .ok_or_else(|| no_adapter(&to.account))?;
         if !self.is_usable(&to.account) {
-            return Err(from_provider(ProviderError::Unavailable("it is down or disabled".to_owned())));
+            return Err(from_provider(ProviderError::Unavailable(
+                "it is down or disabled".to_owned(),
+            )));
         }
         let cell = self.cell_of(&to)?;
         let mut allowance = self.allowance(cell, &to).await?;
@@ -55,14 +62,35 @@ impl Channels for Service {
             is_automatic: true,
             ..Outgoing::default()
         };
-        for (index, mut part) in rules::split(message, &allowance.limits).into_iter().enumerate() {
-            part.key = hash(&[&self.context.cluster_id, &identity_id(&to), key, &index.to_string()]);
-            let sent = Seen { id: part.key.clone(), wall_ms: self.now_ms() };
-            if self.context.store.get::<Seen>(cell, &sent.id).await?.is_some() {
+        for (index, mut part) in rules::split(message, &allowance.limits)
+            .into_iter()
+            .enumerate()
+        {
+            part.key = hash(&[
+                &self.context.cluster_id,
+                &identity_id(&to),
+                key,
+                &index.to_string(),
+            ]);
+            let sent = Seen {
+                id: part.key.clone(),
+                wall_ms: self.now_ms(),
+            };
+            if self
+                .context
+                .store
+                .get::<Seen>(cell, &sent.id)
+                .await?
+                .is_some()
+            {
                 continue;
             }
-            allowance.check(Purpose::Announcement, 1, sent.wall_ms).map_err(not_allowed)?;
-            self.call_provider(&to.account, Action::Send(part), 0).await.map_err(from_provider)?;
+            allowance
+                .check(Purpose::Announcement, 1, sent.wall_ms)
+                .map_err(not_allowed)?;
+            self.call_provider(&to.account, Action::Send(part), 0)
+                .await
+                .map_err(from_provider)?;
             self.metrics.count_outbound(&to.account, "sent");
             allowance.spend(Purpose::Announcement, sent.wall_ms);
             let mut writes = Transaction::default();
@@ -81,13 +109,23 @@ impl Channels for Service {
         }
         let found = self.conversation(&id, None).await?;
         if !self.shares_residency(&found.account, &to.account) {
-            return Err(not_allowed(format!("the channel account {} has a different residency", to.account)));
+            return Err(not_allowed(format!(
+                "the channel account {} has a different residency",
+                to.account
+            )));
         }
         require_open(&found)?;
         self.keep_waiting(&found).await?;
         for _ in 0..ATTEMPTS_MAX {
-            let writes = self.choose_route(&found, (&route, false), (RouteChangeCause::Customer, ""));
-            if self.context.store.commit(cell, writes.await?).await?.is_some() {
+            let writes =
+                self.choose_route(&found, (&route, false), (RouteChangeCause::Customer, ""));
+            if self
+                .context
+                .store
+                .commit(cell, writes.await?)
+                .await?
+                .is_some()
+            {
                 return Ok(());
             }
         }
@@ -116,18 +154,30 @@ impl Service {
         }
     }
 
-    async fn rejected_from(&self, cell: u32, sender: &Address) -> Result<Vec<RejectedMessage>, Refusal> {
-        self.scan_all(cell, Scan::index_key(RejectedMessage::KIND, &sender_key(sender))).await
+    async fn rejected_from(
+        &self,
+        cell: u32,
+        sender: &Address,
+    ) -> Result<Vec<RejectedMessage>, Refusal> {
+        self.scan_all(
+            cell,
+            Scan::index_key(RejectedMessage::KIND, &sender_key(sender)),
+        )
+        .await
     }
 
     /// Returns the subject's conversations in the running cells, with their cells.
     fn conversations_of(&self, subject: &DataSubject) -> Vec<(u32, String)> {
         let (cells, ids) = (self.cells(), subject.conversation_ids.iter());
-        ids.filter_map(|id| locate(id).ok()).filter(|(cell, _)| cells.contains(cell)).collect()
+        ids.filter_map(|id| locate(id).ok())
+            .filter(|(cell, _)| cells.contains(cell))
+            .collect()
     }
 
     async fn erase_all<E: Entity>(&self, cell: u32, conversation_id: &str) -> Result<(), Refusal> {
-        let all = self.scan_all::<E>(cell, of_conversation::<E>(conversation_id)).await?;
+        let all = self
+            .scan_all::<E>(cell, of_conversation::<E>(conversation_id))
+            .await?;
         for batch in all.chunks(500) {
             let mut writes = Transaction::default();
             for entity in batch {
@@ -144,12 +194,19 @@ impl PersonalData for Service {
     async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
         let (store, mut data) = (&self.context.store, Vec::new());
         for cell in self.cells() {
-            if let Some(it) = store.get::<Contact>(cell, &identity_id(&subject.identity)).await? {
-                let contact = json!({"lastMessageWallMs": it.value.wall_ms, "thread": it.value.thread});
+            if let Some(it) = store
+                .get::<Contact>(cell, &identity_id(&subject.identity))
+                .await?
+            {
+                let contact =
+                    json!({"lastMessageWallMs": it.value.wall_ms, "thread": it.value.thread});
                 data.push((Contact::KIND, contact));
             }
             for entry in self.rejected_from(cell, &subject.identity).await? {
-                let raw = store.get::<RejectedBody>(cell, &entry.id).await?.map(|it| it.value.raw);
+                let raw = store
+                    .get::<RejectedBody>(cell, &entry.id)
+                    .await?
+                    .map(|it| it.value.raw);
                 let rejected = json!({
                     "sender": entry.sender,
                     "reason": entry.reason,
@@ -163,8 +220,13 @@ impl PersonalData for Service {
             let Some(routing) = store.get::<Routing>(cell, &id).await?.map(|it| it.value) else {
                 continue;
             };
-            let changes = routing.changes.iter().map(|it| json!({"to": it.to.as_ref().map(route_json), "wallMs": it.wall_ms}));
-            let statuses = self.scan_all::<Status>(cell, of_conversation::<Status>(&id)).await?;
+            let changes = routing
+                .changes
+                .iter()
+                .map(|it| json!({"to": it.to.as_ref().map(route_json), "wallMs": it.wall_ms}));
+            let statuses = self
+                .scan_all::<Status>(cell, of_conversation::<Status>(&id))
+                .await?;
             let statuses = statuses.iter().map(|it| json!({"sequence": it.sequence, "state": it.state().as_str_name(), "reason": it.reason}));
             let delivery = json!({
                 "conversationId": id,
@@ -187,7 +249,8 @@ impl PersonalData for Service {
             };
             // An address that the customer typed is not one of their identities.
             let routes = routing.value.changes.iter().flat_map(|change| &change.to);
-            let ids = std::collections::BTreeSet::from_iter(routes.map(|it| identity_id(&it.identity())));
+            let ids =
+                std::collections::BTreeSet::from_iter(routes.map(|it| identity_id(&it.identity())));
             let mut writes = Transaction::default();
             for id in &ids {
                 writes.delete::<Contact>(id).delete::<Usage>(id);
@@ -198,7 +261,11 @@ impl PersonalData for Service {
         let id = identity_id(&subject.identity);
         for cell in self.cells() {
             let mut writes = Transaction::default();
-            writes.delete::<Contact>(&id).delete::<Usage>(&id).delete::<Heard>(&id).delete::<Alias>(&id);
+            writes
+                .delete::<Contact>(&id)
+                .delete::<Usage>(&id)
+                .delete::<Heard>(&id)
+                .delete::<Alias>(&id);
             for entry in self.rejected_from(cell, &subject.identity).await? {
                 crate::rejected::remove(&mut writes, &entry.id);
             }

@@ -57,7 +57,13 @@ impl Metrics {
         let (inbound, outbound) = (INBOUND.counter_vec(), OUTBOUND.counter_vec());
         register(registry, &inbound);
         register(registry, &outbound);
-        Self { up: gauge(UP), site_state: gauge(SITE_STATE), backlog: gauge(BACKLOG), inbound, outbound }
+        Self {
+            up: gauge(UP),
+            site_state: gauge(SITE_STATE),
+            backlog: gauge(BACKLOG),
+            inbound,
+            outbound,
+        }
     }
 
     pub(crate) fn count_inbound(&self, account: &str, result: &str) {

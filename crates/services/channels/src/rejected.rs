@@ -25,33 +25,60 @@ const PAGE_SIZE: usize = 100;
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
     handlers.add::<v1::ListRejectedMessagesRequest>(|it, request, _| Box::pin(list(it, request)));
     handlers.add::<v1::GetRejectedMessageRequest>(|it, request, _| Box::pin(get(it, request)));
-    handlers.add::<v1::DeleteRejectedMessageRequest>(|it, request, call| Box::pin(delete(it, request, call)));
+    handlers.add::<v1::DeleteRejectedMessageRequest>(|it, request, call| {
+        Box::pin(delete(it, request, call))
+    });
 }
 
 pub(crate) fn remove(writes: &mut Transaction, id: &str) {
-    writes.delete::<RejectedMessage>(id).delete::<RejectedBody>(id);
+    writes
+        .delete::<RejectedMessage>(id)
+        .delete::<RejectedBody>(id);
 }
 
 fn newest_first(account: &str) -> Scan {
-    let scan = Scan::prefix(RejectedMessage::KIND, Order::IndexKey, &rejected_prefix(account));
-    Scan { reverse: true, ..scan }
+    let scan = Scan::prefix(
+        RejectedMessage::KIND,
+        Order::IndexKey,
+        &rejected_prefix(account),
+    );
+    Scan {
+        reverse: true,
+        ..scan
+    }
 }
 
 impl Service {
     /// Keeps rejected data. A redelivery with the same `key` and content replaces its entry.
-    pub(crate) async fn reject(&self, account: &str, key: &str, rejected: &Rejected) -> Result<(), Refusal> {
+    pub(crate) async fn reject(
+        &self,
+        account: &str,
+        key: &str,
+        rejected: &Rejected,
+    ) -> Result<(), Refusal> {
         // An account that has left the routing configuration has no cell, and its data is refused.
         let (cell, wall_ms) = (self.account_cell(account)?, self.now_ms());
         let raw = &rejected.raw[..rejected.raw.len().min(RAW_BYTES_MAX)];
         let content = String::from_utf8_lossy(raw);
-        let id = format!("{cell}-{}", hash(&[account, key, &rejected.sender, &rejected.reason, &content]));
+        let id = format!(
+            "{cell}-{}",
+            hash(&[account, key, &rejected.sender, &rejected.reason, &content])
+        );
         let mut writes = Transaction::default();
-        let kept = self.context.store.scan::<RejectedMessage>(cell, newest_first(account)).await?;
+        let kept = self
+            .context
+            .store
+            .scan::<RejectedMessage>(cell, newest_first(account))
+            .await?;
         let others = kept.items.iter().filter(|entry| entry.value.id != id);
         for oldest in others.skip(ENTRIES_MAX - 1) {
             remove(&mut writes, &oldest.value.id);
         }
-        writes.put(&RejectedBody { id: id.clone(), raw: raw.to_vec(), wall_ms });
+        writes.put(&RejectedBody {
+            id: id.clone(),
+            raw: raw.to_vec().into(),
+            wall_ms,
+        });
         writes.put(&RejectedMessage {
             id,
             account: account.to_owned(),
@@ -66,23 +93,38 @@ impl Service {
     }
 }
 
-async fn list(service: &Service, request: &v1::ListRejectedMessagesRequest) -> Result<v1::ListRejectedMessagesResponse, Refusal> {
+async fn list(
+    service: &Service,
+    request: &v1::ListRejectedMessagesRequest,
+) -> Result<v1::ListRejectedMessagesResponse, Refusal> {
     validate::name_or_empty("account", &request.account)?;
     validate::name_or_empty("page_token", &request.page_token)?;
-    let mut scan = Scan { limit: PAGE_SIZE as u32 + 1, ..newest_first(&request.account) };
+    let mut scan = Scan {
+        limit: PAGE_SIZE as u32 + 1,
+        ..newest_first(&request.account)
+    };
     if !request.page_token.is_empty() {
         scan.end = rejected_prefix(&request.account) + &request.page_token;
     }
     let (cells, store) = (service.cells(), &service.context.store);
-    let read = |cell: &u32| tokio::time::timeout(limits::CELLS_WAIT, store.scan::<RejectedMessage>(*cell, scan.clone()));
+    let read = |cell: &u32| {
+        tokio::time::timeout(
+            limits::CELLS_WAIT,
+            store.scan::<RejectedMessage>(*cell, scan.clone()),
+        )
+    };
     let mut response = v1::ListRejectedMessagesResponse::default();
     for (cell, page) in cells.iter().zip(join_all(cells.iter().map(read)).await) {
         match page {
-            Ok(Ok(page)) => response.messages.extend(page.items.into_iter().map(|it| it.value)),
+            Ok(Ok(page)) => response
+                .messages
+                .extend(page.items.into_iter().map(|it| it.value)),
             _ => response.missing_cells.push(group_name(*cell)),
         }
     }
-    response.messages.sort_by_cached_key(|entry| std::cmp::Reverse(entry.position()));
+    response
+        .messages
+        .sort_by_cached_key(|entry| std::cmp::Reverse(entry.position()));
     if response.messages.len() > PAGE_SIZE {
         response.messages.truncate(PAGE_SIZE);
         response.next_page_token = response.messages[PAGE_SIZE - 1].position();
@@ -98,7 +140,10 @@ fn cell_of(service: &Service, id: &str) -> Result<u32, Refusal> {
     cell.ok_or_else(|| not_found(RejectedMessage::KIND, id))
 }
 
-async fn get(service: &Service, request: &v1::GetRejectedMessageRequest) -> Result<v1::GetRejectedMessageResponse, Refusal> {
+async fn get(
+    service: &Service,
+    request: &v1::GetRejectedMessageRequest,
+) -> Result<v1::GetRejectedMessageResponse, Refusal> {
     let (store, id) = (&service.context.store, &request.id);
     let cell = cell_of(service, id)?;
     let entry = store.get::<RejectedMessage>(cell, id).await?;
@@ -110,7 +155,11 @@ async fn get(service: &Service, request: &v1::GetRejectedMessageRequest) -> Resu
     })
 }
 
-async fn delete(service: &Service, request: &v1::DeleteRejectedMessageRequest, call: &ForwardCall) -> Result<v1::DeleteRejectedMessageResponse, Refusal> {
+async fn delete(
+    service: &Service,
+    request: &v1::DeleteRejectedMessageRequest,
+    call: &ForwardCall,
+) -> Result<v1::DeleteRejectedMessageResponse, Refusal> {
     let (store, id) = (&service.context.store, &request.id);
     let cell = cell_of(service, id)?;
     let rule = || async {

@@ -50,7 +50,12 @@ fn unavailable(reason: &str) -> ProviderError {
 impl Service {
     /// Runs an action at the healthiest site, preferably this one. Later attempts rotate among the
     /// sites that are not down. The call is canceled when its site or the account goes down or up.
-    pub(crate) async fn call_provider(&self, account: &str, action: Action, attempt: u32) -> Result<Vec<u8>, ProviderError> {
+    pub(crate) async fn call_provider(
+        &self,
+        account: &str,
+        action: Action,
+        attempt: u32,
+    ) -> Result<Vec<u8>, ProviderError> {
         let mut sites = self.sites(account);
         let is_down = |site: &crate::health::Site| site.state.health() == ChannelHealth::Down;
         if !sites.iter().all(is_down) {
@@ -58,7 +63,8 @@ impl Service {
         }
         sites.sort_by_key(|site| (site.state.health, site.node.site != self.context.site));
         let site = sites.get(attempt as usize % sites.len().max(1));
-        let site = site.ok_or_else(|| unavailable("no site in the account's residency is reachable"))?;
+        let site =
+            site.ok_or_else(|| unavailable("no site in the account's residency is reachable"))?;
         let node = match site.node.site == self.context.site {
             true => &self.context.node_name,
             false => &site.node.name,
@@ -89,37 +95,67 @@ impl Service {
     /// Returns whether an account is usable, and whether a site reaches its provider.
     fn reach(&self, account: &str, site: &str) -> (bool, bool) {
         let mut sites = self.sites(account).into_iter();
-        let reaches = sites.any(|it| it.node.site == site && it.state.health() != ChannelHealth::Down);
+        let reaches =
+            sites.any(|it| it.node.site == site && it.state.health() != ChannelHealth::Down);
         (self.is_usable(account), reaches)
     }
 
     /// Runs an action on a node.
-    pub(crate) async fn relay(&self, node: &str, account: &str, action: Action, limit: Duration) -> Result<Vec<u8>, ProviderError> {
+    pub(crate) async fn relay(
+        &self,
+        node: &str,
+        account: &str,
+        action: Action,
+        limit: Duration,
+    ) -> Result<Vec<u8>, ProviderError> {
         if node == self.context.node_name {
             let result = timeout(limit, self.execute(account, action)).await;
             return result.unwrap_or_else(|_| Err(unavailable("the call timed out")));
         }
-        let request = PeerRequest { account: account.to_owned(), action: Some(action) };
-        let response = self.context.peers.call(node, METHOD, request.encode_to_vec().into(), limit);
-        let response = response.await.map_err(|refused| unavailable(&refused.message))?;
-        match PeerResponse::decode(response).ok().and_then(|it| it.outcome) {
-            Some(Outcome::Done(value)) => Ok(value),
+        let request = PeerRequest {
+            account: account.to_owned(),
+            action: Some(action),
+        };
+        let response = self
+            .context
+            .peers
+            .call(node, METHOD, request.encode_to_vec().into(), limit);
+        let response = response
+            .await
+            .map_err(|refused| unavailable(&refused.message))?;
+        match PeerResponse::decode(response)
+            .ok()
+            .and_then(|it| it.outcome)
+        {
+            Some(Outcome::Done(value)) => Ok(value.into()),
             Some(Outcome::Unavailable(reason)) => Err(ProviderError::Unavailable(reason)),
-            Some(Outcome::RetryAfterMs(ms)) => Err(ProviderError::RetryAfter(Duration::from_millis(ms))),
+            Some(Outcome::RetryAfterMs(ms)) => {
+                Err(ProviderError::RetryAfter(Duration::from_millis(ms)))
+            }
             Some(Outcome::Refused(reason)) => Err(ProviderError::Refused(reason)),
             None => Err(unavailable("the relaying node's response is malformed")),
         }
     }
 
     /// The future is boxed because a poll can cause a download.
-    fn execute<'a>(&'a self, account: &'a str, action: Action) -> futures::future::BoxFuture<'a, Result<Vec<u8>, ProviderError>> {
+    fn execute<'a>(
+        &'a self,
+        account: &'a str,
+        action: Action,
+    ) -> futures::future::BoxFuture<'a, Result<Vec<u8>, ProviderError>> {
         Box::pin(async move {
             let connection = self.connect(account).await;
             let connection = connection.map_err(|refused| unavailable(&refused.message));
             match action {
-                Action::Send(message) => return self.send_here(account, &connection?, message).await,
-                Action::Poll(cursor) => return self.poll_here(account, &connection?, &cursor).await,
-                Action::Download(file) => return self.download_here(account, &connection?, file).await,
+                Action::Send(message) => {
+                    return self.send_here(account, &connection?, message).await;
+                }
+                Action::Poll(cursor) => {
+                    return self.poll_here(account, &connection?, &cursor).await;
+                }
+                Action::Download(file) => {
+                    return self.download_here(account, &connection?, file).await;
+                }
                 Action::Probe(_) => {
                     let probed = timeout(PROBE_TIMEOUT_MAX, connection?.adapter.probe()).await;
                     probed.map_err(|_| unavailable("the provider did not respond"))??;
@@ -132,7 +168,12 @@ impl Service {
     }
 
     /// Runs an adapter's call with a deadline, and reports its failure to the breaker.
-    async fn observe<T>(&self, account: &str, limit: Duration, call: impl Future<Output = Result<T, ProviderError>>) -> Result<T, ProviderError> {
+    async fn observe<T>(
+        &self,
+        account: &str,
+        limit: Duration,
+        call: impl Future<Output = Result<T, ProviderError>>,
+    ) -> Result<T, ProviderError> {
         let result = timeout(limit, call).await;
         let result = result.unwrap_or_else(|_| Err(unavailable("the provider did not respond")));
         if matches!(result, Err(ProviderError::Unavailable(_))) {
@@ -141,14 +182,27 @@ impl Service {
         result
     }
 
-    async fn send_here(&self, account: &str, connection: &Connection, outgoing: Outgoing) -> Result<Vec<u8>, ProviderError> {
-        let owner = Address { account: outgoing.owner_account, customer: outgoing.owner_customer };
+    async fn send_here(
+        &self,
+        account: &str,
+        connection: &Connection,
+        outgoing: Outgoing,
+    ) -> Result<Vec<u8>, ProviderError> {
+        let owner = Address {
+            account: outgoing.owner_account,
+            customer: outgoing.owner_customer,
+        };
         let mut files = Vec::new();
         for id in &outgoing.file_ids {
             let store = self.context.links.files.get().map_err(from_refusal)?;
             let (file, bytes) = store.get(&owner, id).await.map_err(from_refusal)?;
             let url = store.url(&owner, id, WEEK_MS).map_err(from_refusal)?;
-            files.push(OutboundFile { name: file.name, content_type: file.content_type, bytes, url });
+            files.push(OutboundFile {
+                name: file.name,
+                content_type: file.content_type,
+                bytes,
+                url,
+            });
         }
         let message = OutboundMessage {
             idempotency_key: outgoing.key,
@@ -164,27 +218,49 @@ impl Service {
             is_automatic: outgoing.is_automatic,
             thread: outgoing.thread,
             reply_token: outgoing.reply_token,
-            webhook_url: self.webhook_urls(account).into_iter().next().unwrap_or_default(),
+            webhook_url: self
+                .webhook_urls(account)
+                .into_iter()
+                .next()
+                .unwrap_or_default(),
         };
         let (local, send) = (self.local(account), connection.adapter.send(&message));
-        let sent = local.monitor.watch(self.observe(account, CALL_TIMEOUT, send)).await;
+        let sent = local
+            .monitor
+            .watch(self.observe(account, CALL_TIMEOUT, send))
+            .await;
         sent.map(String::into_bytes)
     }
 
     /// Returns the new cursor after every event is stored.
-    async fn poll_here(&self, account: &str, connection: &Connection, cursor: &str) -> Result<Vec<u8>, ProviderError> {
-        let polled = self.observe(account, POLL_TIMEOUT, connection.adapter.poll(cursor)).await?;
+    async fn poll_here(
+        &self,
+        account: &str,
+        connection: &Connection,
+        cursor: &str,
+    ) -> Result<Vec<u8>, ProviderError> {
+        let polled = self
+            .observe(account, POLL_TIMEOUT, connection.adapter.poll(cursor))
+            .await?;
         let stored = self.accept_all(account, polled.events).await;
         stored.map_err(|refused| unavailable(&refused.message))?;
         Ok(polled.cursor.into_bytes())
     }
 
-    async fn download_here(&self, account: &str, connection: &Connection, file: Download) -> Result<Vec<u8>, ProviderError> {
+    async fn download_here(
+        &self,
+        account: &str,
+        connection: &Connection,
+        file: Download,
+    ) -> Result<Vec<u8>, ProviderError> {
         let store = self.context.links.files.get().map_err(from_refusal)?;
         let bytes_max = usize::try_from(store.size_bytes_max()).unwrap_or(usize::MAX);
         let download = connection.adapter.download(&file.reference, bytes_max);
         let bytes = self.observe(account, CALL_TIMEOUT, download).await?;
-        let owner = Address { account: file.owner_account, customer: file.owner_customer };
+        let owner = Address {
+            account: file.owner_account,
+            customer: file.owner_customer,
+        };
         let stored = store.put(&owner, &file.name, bytes).await;
         Ok(stored.map_err(from_refusal)?.encode_to_vec())
     }
@@ -196,11 +272,15 @@ impl PeerHandler for Service {
         let request = PeerRequest::decode(request).map_err(|_| message_malformed())?;
         let action = request.action.ok_or_else(message_malformed)?;
         let outcome = match self.execute(&request.account, action).await {
-            Ok(value) => Outcome::Done(value),
+            Ok(value) => Outcome::Done(value.into()),
             Err(ProviderError::Unavailable(reason)) => Outcome::Unavailable(reason),
             Err(ProviderError::RetryAfter(delay)) => Outcome::RetryAfterMs(millis(delay)),
             Err(ProviderError::Refused(reason)) => Outcome::Refused(reason),
         };
-        Ok(PeerResponse { outcome: Some(outcome) }.encode_to_vec().into())
+        Ok(PeerResponse {
+            outcome: Some(outcome),
+        }
+        .encode_to_vec()
+        .into())
     }
 }

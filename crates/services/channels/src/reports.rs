@@ -27,14 +27,21 @@ const UNREACHABLE_ATTEMPTS_MAX: u32 = 1_400;
 pub(crate) fn put_status(writes: &mut Transaction, account: &str, mut status: Status) {
     status.reason = truncate(&status.reason, 512).to_owned();
     if status.state() == DeliveryState::Failed {
-        let data = [("account", account), ("sequence", &status.sequence.to_string())];
+        let data = [
+            ("account", account),
+            ("sequence", &status.sequence.to_string()),
+        ];
         writes.event(event("message.failed", &status.conversation_id, &data));
     }
     writes.put(&status);
 }
 
 impl Service {
-    pub(crate) async fn store_report(&self, account: &str, report: &DeliveryReport) -> Result<(), Refusal> {
+    pub(crate) async fn store_report(
+        &self,
+        account: &str,
+        report: &DeliveryReport,
+    ) -> Result<(), Refusal> {
         let (state, reason) = match &report.status {
             DeliveryStatus::Delivered => (DeliveryState::Delivered, ""),
             DeliveryStatus::Read => (DeliveryState::Read, ""),
@@ -49,13 +56,16 @@ impl Service {
             attempts: 0,
             due_wall_ms: self.now_ms(),
         });
-        self.commit(self.account_cell(account)?, writes).await.map(drop)
+        self.commit(self.account_cell(account)?, writes)
+            .await
+            .map(drop)
     }
 
     /// Returns true if `cell` has the reported message.
     async fn apply_report(&self, cell: u32, report: &Report) -> Result<bool, Refusal> {
         let store = &self.context.store;
-        let Some(Stored { value: sent, .. }) = store.get::<Sent>(cell, &report.sent_id).await? else {
+        let Some(Stored { value: sent, .. }) = store.get::<Sent>(cell, &report.sent_id).await?
+        else {
             return Ok(false);
         };
         let id = status_id(&sent.conversation_id, sent.sequence);
@@ -101,7 +111,9 @@ impl Timer for ReportTimer {
         report.due_wall_ms = service.now_ms() + millis(backoff(report.attempts));
         let mut writes = Transaction::default();
         match results.contains(&Ok(true)) || report.attempts >= attempts_max {
-            true => writes.require_unchanged(&due).delete::<Report>(&report.id()),
+            true => writes
+                .require_unchanged(&due)
+                .delete::<Report>(&report.id()),
             false => writes.update(&due, &report),
         };
         service.commit(cell, writes).await.map(drop)

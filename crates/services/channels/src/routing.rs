@@ -50,9 +50,14 @@ impl Service {
     }
 
     /// Returns the conversation that an identity's alias names. It may have ended.
-    pub(crate) async fn aliased_routing(&self, identity: &Address) -> Result<Option<Routing>, Refusal> {
+    pub(crate) async fn aliased_routing(
+        &self,
+        identity: &Address,
+    ) -> Result<Option<Routing>, Refusal> {
         for cell in self.cells_of(identity)? {
-            let alias = self.get_available::<Alias>(cell, &identity_id(identity)).await?;
+            let alias = self
+                .get_available::<Alias>(cell, &identity_id(identity))
+                .await?;
             if let Some(alias) = alias.filter(|alias| alias.expires_wall_ms > self.now_ms()) {
                 return self.routing(&alias.conversation_id).await;
             }
@@ -88,19 +93,29 @@ impl Service {
     /// Returns the routes to an owner and to its verified identities within the same residency.
     pub(crate) async fn verified_routes(&self, owner: &Address) -> Result<Vec<Route>, Refusal> {
         let mut others = self.profile(owner).await?.verified;
-        others.retain(|other| other != owner && self.shares_residency(&owner.account, &other.account));
-        Ok(std::iter::once(owner).chain(&others).map(|it| self.route_to(it)).collect())
+        others.retain(|other| {
+            other != owner && self.shares_residency(&owner.account, &other.account)
+        });
+        Ok(std::iter::once(owner)
+            .chain(&others)
+            .map(|it| self.route_to(it))
+            .collect())
     }
 
     /// Directs a verified identity's messages to a conversation, and notes that in `routing`.
     /// Returns false if the identity is in another open conversation.
-    pub(crate) async fn claim(&self, routing: &mut Routing, route: &Route) -> Result<bool, Refusal> {
+    pub(crate) async fn claim(
+        &self,
+        routing: &mut Routing,
+        route: &Route,
+    ) -> Result<bool, Refusal> {
         let (identity, store) = (route.identity(), &self.context.store);
         if identity == routing.owner() {
             return Ok(true);
         }
         let (cell, id) = (self.cell_of(&identity)?, identity_id(&identity));
-        let (own, alias) = futures::try_join!(self.open_routing(&identity), store.get::<Alias>(cell, &id))?;
+        let (own, alias) =
+            futures::try_join!(self.open_routing(&identity), store.get::<Alias>(cell, &id))?;
         let other = alias.as_ref().map(|alias| &alias.value.conversation_id);
         let other = match other.filter(|other| **other != routing.conversation_id) {
             Some(other) => self.routing(other).await?,
@@ -129,9 +144,18 @@ impl Service {
             let Ok(cell) = self.cell_of(&identity) else {
                 continue;
             };
-            let alias = self.context.store.get::<Alias>(cell, &identity_id(&identity)).await?;
-            if let Some(alias) = alias.filter(|it| it.value.conversation_id == routing.conversation_id) {
-                let ending = Alias { expires_wall_ms: self.now_ms() + DAY_MS, ..alias.value.clone() };
+            let alias = self
+                .context
+                .store
+                .get::<Alias>(cell, &identity_id(&identity))
+                .await?;
+            if let Some(alias) =
+                alias.filter(|it| it.value.conversation_id == routing.conversation_id)
+            {
+                let ending = Alias {
+                    expires_wall_ms: self.now_ms() + DAY_MS,
+                    ..alias.value.clone()
+                };
                 let mut writes = Transaction::default();
                 writes.update(&alias, &ending);
                 self.commit(cell, writes).await?;
@@ -141,16 +165,35 @@ impl Service {
     }
 
     /// Changes a route in memory, and adds the event to `writes`.
-    pub(crate) fn change_route(&self, routing: &mut Routing, to: Route, how: &Move<'_>, writes: &mut Transaction) {
-        let from = routing.route.as_ref().map_or(&routing.account, |route| &route.account).clone();
+    pub(crate) fn change_route(
+        &self,
+        routing: &mut Routing,
+        to: Route,
+        how: &Move<'_>,
+        writes: &mut Transaction,
+    ) {
+        let from = routing
+            .route
+            .as_ref()
+            .map_or(&routing.account, |route| &route.account)
+            .clone();
         let cause = match how.cause {
             RouteChangeCause::Failover => "failover",
             RouteChangeCause::Failback => "failback",
             RouteChangeCause::Staff => "staff",
             RouteChangeCause::Customer | RouteChangeCause::Unspecified => "customer",
         };
-        let data = [("account", &*from), ("queue", how.queue), ("toAccount", &to.account), ("cause", cause)];
-        let changed = event("conversation.channel_changed", &routing.conversation_id, &data);
+        let data = [
+            ("account", &*from),
+            ("queue", how.queue),
+            ("toAccount", &to.account),
+            ("cause", cause),
+        ];
+        let changed = event(
+            "conversation.channel_changed",
+            &routing.conversation_id,
+            &data,
+        );
         let change = RouteChange {
             from: None,
             to: Some(to),
@@ -174,7 +217,11 @@ impl Service {
     }
 
     /// Claims the first verified identity in the fallback order that can receive replies.
-    pub(crate) async fn claim_fallback(&self, cell: u32, routing: &mut Routing) -> Result<Option<Route>, Refusal> {
+    pub(crate) async fn claim_fallback(
+        &self,
+        cell: u32,
+        routing: &mut Routing,
+    ) -> Result<Option<Route>, Refusal> {
         let home = routing.home.clone().unwrap_or_else(|| routing.route());
         let account = self.control::<Account>(&home.account).unwrap_or_default();
         let order = account.settings().fallback_accounts;
@@ -202,5 +249,7 @@ impl Service {
 
 /// Returns a stored value, or the default if there is none.
 pub(crate) fn value_or_default<E: Clone + Default>(stored: Option<&Stored<E>>) -> E {
-    stored.map(|stored| stored.value.clone()).unwrap_or_default()
+    stored
+        .map(|stored| stored.value.clone())
+        .unwrap_or_default()
 }

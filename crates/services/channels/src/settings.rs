@@ -32,14 +32,21 @@ const TEMPLATE_BYTES_MAX: usize = 2 * 1024;
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
     handlers.add::<v1::ListAdaptersRequest>(|it, _, _| {
-        let adapters = it.factories.values().map(|factory| adapter_info(factory.spec())).collect();
+        let adapters = it
+            .factories
+            .values()
+            .map(|factory| adapter_info(factory.spec()))
+            .collect();
         Box::pin(async { Ok(v1::ListAdaptersResponse { adapters }) })
     });
     handlers.add::<v1::ListChannelsRequest>(|it, _, call| Box::pin(list(it, call)));
     handlers.add::<v1::GetChannelRequest>(|it, request, _| Box::pin(get(it, request)));
     handlers.add::<v1::SetChannelRequest>(|it, request, call| Box::pin(set(it, request, call)));
-    handlers.add::<v1::DeleteChannelRequest>(|it, request, call| Box::pin(delete(it, request, call)));
-    handlers.add::<v1::SetChannelEnabledRequest>(|it, request, call| Box::pin(set_enabled(it, request, call)));
+    handlers
+        .add::<v1::DeleteChannelRequest>(|it, request, call| Box::pin(delete(it, request, call)));
+    handlers.add::<v1::SetChannelEnabledRequest>(|it, request, call| {
+        Box::pin(set_enabled(it, request, call))
+    });
     handlers.add::<v1::TestChannelRequest>(|it, request, _| Box::pin(test(it, request)));
 }
 
@@ -59,7 +66,12 @@ fn adapter_info(spec: &AdapterSpec) -> v1::AdapterInfo {
     }
 }
 
-fn describe(service: &Service, name: &str, config: &ChannelAccountConfig, account: Option<&Account>) -> v1::Channel {
+fn describe(
+    service: &Service,
+    name: &str,
+    config: &ChannelAccountConfig,
+    account: Option<&Account>,
+) -> v1::Channel {
     let mut channel = v1::Channel {
         account: name.to_owned(),
         channel: config.channel.to_string(),
@@ -83,14 +95,20 @@ fn describe(service: &Service, name: &str, config: &ChannelAccountConfig, accoun
         ChannelHealth::Unspecified | ChannelHealth::Disabled => ChannelHealth::Up,
         health => health,
     });
-    channel.since_wall_ms = service.control::<Health>(name).map_or(0, |it| it.since_wall_ms);
+    channel.since_wall_ms = service
+        .control::<Health>(name)
+        .map_or(0, |it| it.since_wall_ms);
     channel.sites = service.sites(name).into_iter().map(site).collect();
     channel.fallback_accounts = settings.fallback_accounts;
     channel
 }
 
 async fn list(service: &Service, call: &ForwardCall) -> Result<v1::ListChannelsResponse, Refusal> {
-    let config = service.context.cluster.routing_config().ok_or_else(no_routing_config)?;
+    let config = service
+        .context
+        .cluster
+        .routing_config()
+        .ok_or_else(no_routing_config)?;
     let hides_errors = principal(call)?.role() == Role::Agent;
     let mut channels = Vec::new();
     for (name, config) in &config.channel_accounts {
@@ -104,16 +122,27 @@ async fn list(service: &Service, call: &ForwardCall) -> Result<v1::ListChannelsR
     Ok(v1::ListChannelsResponse { channels })
 }
 
-async fn get(service: &Service, request: &v1::GetChannelRequest) -> Result<v1::GetChannelResponse, Refusal> {
+async fn get(
+    service: &Service,
+    request: &v1::GetChannelRequest,
+) -> Result<v1::GetChannelResponse, Refusal> {
     let name = &request.account;
     let config = service.configured(name)?;
-    let stored = service.context.store.get::<Account>(CONTROL_GROUP, name).await?;
+    let stored = service
+        .context
+        .store
+        .get::<Account>(CONTROL_GROUP, name)
+        .await?;
     let channel = describe(service, name, &config, stored.as_ref().map(|it| &it.value));
     let polls = service.connect(name).await.is_ok_and(|it| it.limits.polls);
     let account = value_or_default(stored.as_ref());
     Ok(v1::GetChannelResponse {
         channel: Some(channel),
-        webhook_urls: if polls || stored.is_none() { Vec::new() } else { service.webhook_urls(name) },
+        webhook_urls: if polls || stored.is_none() {
+            Vec::new()
+        } else {
+            service.webhook_urls(name)
+        },
         settings: account.settings,
         secret_options_set: account.secret_options,
         revision: stored.map_or(0, |it| it.revision),
@@ -123,11 +152,18 @@ async fn get(service: &Service, request: &v1::GetChannelRequest) -> Result<v1::G
 fn check_count(field: &str, count: usize, limit: usize) -> Result<(), Refusal> {
     match count <= limit {
         true => Ok(()),
-        false => Err(field_invalid(field, format!("has more than {limit} entries"))),
+        false => Err(field_invalid(
+            field,
+            format!("has more than {limit} entries"),
+        )),
     }
 }
 
-fn check_settings(service: &Service, account: &str, settings: &ChannelSettings) -> Result<(), Refusal> {
+fn check_settings(
+    service: &Service,
+    account: &str,
+    settings: &ChannelSettings,
+) -> Result<(), Refusal> {
     check_count("options", settings.options.len(), OPTIONS_MAX)?;
     for (name, value) in BTreeMap::from_iter(&settings.options) {
         validate::name("options", name)?;
@@ -146,7 +182,11 @@ fn check_settings(service: &Service, account: &str, settings: &ChannelSettings) 
         validate::max_bytes("templates.text", &template.text, TEMPLATE_BYTES_MAX)?;
         validate::text(&template.text).map_err(|_| field_invalid("templates.text", "is empty"))?;
     }
-    check_count("fallback_accounts", settings.fallback_accounts.len(), FALLBACKS_MAX)?;
+    check_count(
+        "fallback_accounts",
+        settings.fallback_accounts.len(),
+        FALLBACKS_MAX,
+    )?;
     let mut seen = BTreeSet::from([account]);
     for fallback in &settings.fallback_accounts {
         validate::name("fallback_accounts", fallback)?;
@@ -159,21 +199,40 @@ fn check_settings(service: &Service, account: &str, settings: &ChannelSettings) 
         } else {
             continue;
         };
-        return Err(field_invalid("fallback_accounts", format!("contains {fallback}, which {problem}")));
+        return Err(field_invalid(
+            "fallback_accounts",
+            format!("contains {fallback}, which {problem}"),
+        ));
     }
     Ok(())
 }
 
-async fn set(service: &Service, request: &v1::SetChannelRequest, call: &ForwardCall) -> Result<v1::SetChannelResponse, Refusal> {
+async fn set(
+    service: &Service,
+    request: &v1::SetChannelRequest,
+    call: &ForwardCall,
+) -> Result<v1::SetChannelResponse, Refusal> {
     let (store, name) = (&service.context.store, &request.account);
     service.configured(name)?;
-    let settings = request.settings.as_ref().ok_or_else(|| field_invalid("settings", "is required"))?;
-    let factory = service.factories.get(settings.adapter.as_str()).ok_or_else(|| {
-        let names = Vec::from_iter(service.factories.keys().copied()).join(", ");
-        field_invalid("adapter", format!("must be one of: {names}"))
-    })?;
+    let settings = request
+        .settings
+        .as_ref()
+        .ok_or_else(|| field_invalid("settings", "is required"))?;
+    let factory = service
+        .factories
+        .get(settings.adapter.as_str())
+        .ok_or_else(|| {
+            let names = Vec::from_iter(service.factories.keys().copied()).join(", ");
+            field_invalid("adapter", format!("must be one of: {names}"))
+        })?;
     check_settings(service, name, settings)?;
-    let is_secret = |name: &str| factory.spec().options.iter().any(|it| it.secret && it.name == name);
+    let is_secret = |name: &str| {
+        factory
+            .spec()
+            .options
+            .iter()
+            .any(|it| it.secret && it.name == name)
+    };
     let rule = || async {
         let stored = store.get::<Account>(CONTROL_GROUP, name).await?;
         if stored.as_ref().map_or(0, |it| it.revision) != request.revision {
@@ -193,16 +252,27 @@ async fn set(service: &Service, request: &v1::SetChannelRequest, call: &ForwardC
         let built = service.build(name, &settings.adapter, &options).await;
         built.map_err(|error| field_invalid(&format!("options.{}", error.name), error.problem))?;
         options.retain(|_, value| !value.is_empty());
-        let (secrets, public): (BTreeMap<_, _>, _) = options.into_iter().partition(|it| is_secret(&it.0));
+        let (secrets, public): (BTreeMap<_, _>, _) =
+            options.into_iter().partition(|it| is_secret(&it.0));
         account.secret_options = secrets.keys().cloned().collect();
-        account.settings = Some(ChannelSettings { options: public.into_iter().collect(), ..settings.clone() });
+        account.settings = Some(ChannelSettings {
+            options: public.into_iter().collect(),
+            ..settings.clone()
+        });
         let json = serde_json::json!(secrets).to_string();
         let mut writes = Transaction::default();
         writes.create_or_update(stored.as_ref(), &account);
-        writes.put(&service.context.vault.seal(&secret_name(name), json.as_bytes()));
+        writes.put(
+            &service
+                .context
+                .vault
+                .seal(&secret_name(name), json.as_bytes()),
+        );
         Ok((writes, v1::SetChannelResponse {}))
     };
-    store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    store
+        .write(call, (CONTROL_GROUP, &request.request_id), rule)
+        .await
 }
 
 async fn existing(service: &Service, name: &str) -> Result<Stored<Account>, Refusal> {
@@ -211,19 +281,30 @@ async fn existing(service: &Service, name: &str) -> Result<Stored<Account>, Refu
     stored.ok_or_else(|| not_found(Account::KIND, name))
 }
 
-async fn delete(service: &Service, request: &v1::DeleteChannelRequest, call: &ForwardCall) -> Result<v1::DeleteChannelResponse, Refusal> {
+async fn delete(
+    service: &Service,
+    request: &v1::DeleteChannelRequest,
+    call: &ForwardCall,
+) -> Result<v1::DeleteChannelResponse, Refusal> {
     let (store, name) = (&service.context.store, &request.account);
     let rule = || async {
         let mut writes = Transaction::default();
-        writes.require_unchanged(&existing(service, name).await?).delete::<Account>(name);
-        writes.delete::<SealedValue>(&secret_name(name)).delete::<Health>(name);
+        writes
+            .require_unchanged(&existing(service, name).await?)
+            .delete::<Account>(name);
+        writes
+            .delete::<SealedValue>(&secret_name(name))
+            .delete::<Health>(name);
         let sites = Scan::index_key(SiteState::KIND, &account_key(name));
         for site in store.scan::<SiteState>(CONTROL_GROUP, sites).await?.items {
             writes.delete::<SiteState>(&site.value.id());
         }
         match store.get::<Health>(CONTROL_GROUP, name).await? {
             Some(health) if health.value.health().is_outage() => {
-                let site = service.configured(name).map(|it| it.site.to_string()).unwrap_or_default();
+                let site = service
+                    .configured(name)
+                    .map(|it| it.site.to_string())
+                    .unwrap_or_default();
                 let event = health_event(name, &site, ChannelHealth::Unspecified);
                 writes.require_unchanged(&health).event(event)
             }
@@ -232,26 +313,44 @@ async fn delete(service: &Service, request: &v1::DeleteChannelRequest, call: &Fo
         };
         Ok((writes, v1::DeleteChannelResponse {}))
     };
-    store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    store
+        .write(call, (CONTROL_GROUP, &request.request_id), rule)
+        .await
 }
 
-async fn set_enabled(service: &Service, request: &v1::SetChannelEnabledRequest, call: &ForwardCall) -> Result<v1::SetChannelEnabledResponse, Refusal> {
+async fn set_enabled(
+    service: &Service,
+    request: &v1::SetChannelEnabledRequest,
+    call: &ForwardCall,
+) -> Result<v1::SetChannelEnabledResponse, Refusal> {
     validate::max_bytes("reason", &request.reason, 1024)?;
     let rule = || async {
         let stored = existing(service, &request.account).await?;
-        let account = Account { disabled: !request.enabled, ..stored.value.clone() };
+        let account = Account {
+            disabled: !request.enabled,
+            ..stored.value.clone()
+        };
         let mut writes = Transaction::default();
         writes.update(&stored, &account).use_reserve();
         Ok((writes, v1::SetChannelEnabledResponse {}))
     };
-    service.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    service
+        .context
+        .store
+        .write(call, (CONTROL_GROUP, &request.request_id), rule)
+        .await
 }
 
-async fn test(service: &Service, request: &v1::TestChannelRequest) -> Result<v1::TestChannelResponse, Refusal> {
+async fn test(
+    service: &Service,
+    request: &v1::TestChannelRequest,
+) -> Result<v1::TestChannelResponse, Refusal> {
     let name = &request.account;
     validate::request_id(&request.request_id)?;
     service.configured(name)?;
-    service.control::<Account>(name).ok_or_else(|| no_adapter(name))?;
+    service
+        .control::<Account>(name)
+        .ok_or_else(|| no_adapter(name))?;
     if !request.address.is_empty() {
         validate::customer_id(&request.address)?;
     }
@@ -259,10 +358,15 @@ async fn test(service: &Service, request: &v1::TestChannelRequest) -> Result<v1:
     let limit = PROBE_TIMEOUT_MAX * 4 / 5;
     let probe = |node: service_kit::ClusterNode| async move {
         let started = Instant::now();
-        let result = service.relay(&node.name, name, Action::Probe(true), limit).await;
+        let result = service
+            .relay(&node.name, name, Action::Probe(true), limit)
+            .await;
         v1::ProbeResult {
             site: node.site,
-            error: result.err().map(|error| error.to_string()).unwrap_or_default(),
+            error: result
+                .err()
+                .map(|error| error.to_string())
+                .unwrap_or_default(),
             latency_ms: millis(started.elapsed()),
         }
     };
@@ -277,12 +381,15 @@ async fn test(service: &Service, request: &v1::TestChannelRequest) -> Result<v1:
             is_automatic: true,
             ..Outgoing::default()
         };
-        Some(match timeout(limit, service.call_provider(name, Action::Send(message), 0)).await {
-            Ok(sent) => sent.map_err(|error| error.to_string()),
-            Err(_) => Err("the provider did not respond".to_owned()),
-        })
+        Some(
+            match timeout(limit, service.call_provider(name, Action::Send(message), 0)).await {
+                Ok(sent) => sent.map_err(|error| error.to_string()),
+                Err(_) => Err("the provider did not respond".to_owned()),
+            },
+        )
     };
-    let (probes, sent) = futures::join!(join_all(service.probers(name).into_iter().map(probe)), send);
+    let (probes, sent) =
+        futures::join!(join_all(service.probers(name).into_iter().map(probe)), send);
     Ok(v1::TestChannelResponse {
         probes,
         sent: matches!(sent, Some(Ok(_))),

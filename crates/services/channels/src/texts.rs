@@ -47,7 +47,8 @@ fn sentences(language: &str) -> &'static Sentences {
 /// Returns the first message on a new route. A sentence whose value is empty is left out.
 pub(crate) fn announcement(language: &str, unavailable: &str, link: &str, hotline: &str) -> String {
     let sentences = sentences(language);
-    let fill = |sentence: &str, value: &str| (!value.is_empty()).then(|| sentence.replace("{}", value));
+    let fill =
+        |sentence: &str, value: &str| (!value.is_empty()).then(|| sentence.replace("{}", value));
     let lines = [
         fill(sentences.unavailable, unavailable),
         Some(sentences.moved.to_owned()),

@@ -38,13 +38,21 @@ fn reply_purpose(account: &str) -> String {
 }
 
 /// Returns the token with which answers on `account` find a conversation.
-pub(crate) fn reply_token(context: &ServiceContext, account: &str, conversation_id: &str) -> String {
+pub(crate) fn reply_token(
+    context: &ServiceContext,
+    account: &str,
+    conversation_id: &str,
+) -> String {
     sign(context, &reply_purpose(account), conversation_id)
 }
 
 /// Returns the conversation of a genuine reply token. Tokens outlive key rotations, because a
 /// customer can answer an old mail.
-pub(crate) fn replied_to<'a>(context: &ServiceContext, account: &str, token: &'a str) -> Option<&'a str> {
+pub(crate) fn replied_to<'a>(
+    context: &ServiceContext,
+    account: &str,
+    token: &'a str,
+) -> Option<&'a str> {
     verify(context, &reply_purpose(account), token).map(|(payload, _)| payload)
 }
 
@@ -66,7 +74,10 @@ impl Resume {
     }
 
     pub(crate) fn sign(&self, context: &ServiceContext) -> String {
-        let payload = format!("{}.{}.{:x}", self.conversation_id, self.nonce, self.expires_wall_ms);
+        let payload = format!(
+            "{}.{}.{:x}",
+            self.conversation_id, self.nonce, self.expires_wall_ms
+        );
         sign(context, RESUME, &payload)
     }
 
@@ -84,7 +95,10 @@ impl Resume {
         };
         let resume = parse().ok_or_else(invalid_link)?;
         if resume.expires_wall_ms <= context.env.clock.now_ms() {
-            return Err(refusal(ErrorReason::TokenExpired, "the link has expired; ask for a new one"));
+            return Err(refusal(
+                ErrorReason::TokenExpired,
+                "the link has expired; ask for a new one",
+            ));
         }
         Ok(resume)
     }
