@@ -403,10 +403,13 @@ impl World {
             });
         }
         drop(all);
-        self.append(
-            &id,
-            message(author::Kind::Customer, &request.text, &request.attachments),
-        );
+        self.emit(&id, "conversation.opened");
+        if !request.text.is_empty() {
+            self.append(
+                &id,
+                message(author::Kind::Customer, &request.text, &request.attachments),
+            );
+        }
         Ok(api::OpenResponse {
             conversation_id: id,
             existing,
