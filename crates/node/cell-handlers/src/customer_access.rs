@@ -82,7 +82,7 @@ impl LeaderHandler {
 }
 
 fn allows(access: CustomerAccess<'_>, conversation: &Conversation) -> bool {
-    access.allows(
+    access.reaches(conversation.id) && access.allows(
         conversation.account.as_str(),
         conversation.customer.as_str(),
     )

@@ -52,6 +52,16 @@ impl<'a> CustomerAccess<'a> {
         }
     }
 
+    /// Returns false if the caller's token is limited to another conversation.
+    pub fn reaches(self, conversation: impl std::fmt::Display) -> bool {
+        match self {
+            Self::Any => true,
+            Self::Only(own) => {
+                own.conversation_id.is_empty() || own.conversation_id == conversation.to_string()
+            }
+        }
+    }
+
     /// Completes a normalized request with the identity in a visitor token: the account, the
     /// customer and, if they are verified, the display name and the attributes. Applying it to its
     /// own result changes nothing.
@@ -64,6 +74,11 @@ impl<'a> CustomerAccess<'a> {
         let Self::Only(own) = self else {
             return Ok(request);
         };
+        if !own.conversation_id.is_empty() {
+            return Err(permission_denied(
+                "a token from a resume link cannot open a conversation",
+            ));
+        }
         let mut token = OpenRequest {
             account: own.account.clone(),
             customer: own.name.clone(),
@@ -125,6 +140,18 @@ mod tests {
             verified,
             ..Principal::default()
         }
+    }
+
+    #[test]
+    fn token_from_a_resume_link_reaches_only_its_conversation() {
+        let own = Principal {
+            conversation_id: "c1-1".into(),
+            ..visitor(false)
+        };
+        let access = CustomerAccess::Only(&own);
+        assert!(access.reaches("c1-1") && !access.reaches("c1-2"));
+        let refused = access.bind_open(OpenRequest::default()).unwrap_err();
+        assert_eq!(refused.reason(), ErrorReason::PermissionDenied);
     }
 
     #[test]

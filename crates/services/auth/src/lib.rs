@@ -124,6 +124,8 @@ pub async fn register(
         users::declare,
         visitors::declare,
     ]);
+    let issuer: Arc<dyn service_kit::VisitorTokens> = auth.clone();
+    context.links.visitor_tokens.set(&issuer);
     registry.methods.add_local(handlers, auth.clone());
     registry.methods.add_schema(&v1::SCHEMA);
     let watcher = authenticator::announce_changes(auth.clone());

@@ -48,6 +48,9 @@ pub(crate) struct Visitor {
     pub(crate) verified: bool,
     pub(crate) display_name: String,
     pub(crate) attributes: Vec<(String, String)>,
+    /// The only conversation that the token reaches, or empty for all of the customer's.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) conversation_id: String,
 }
 
 /// Signs and verifies one cluster's tokens.

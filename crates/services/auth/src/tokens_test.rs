@@ -47,6 +47,22 @@ fn identity(claims: &Value) -> String {
 }
 
 #[tokio::test]
+async fn token_from_a_resume_link_names_its_conversation_and_cannot_be_renewed() {
+    let node = Node::start(1, false).await;
+    let customer = service_kit::Address {
+        account: "web".into(),
+        customer: "ann".into(),
+    };
+    let issuer = node.context.links.visitor_tokens.get().unwrap();
+    let (token, _) = issuer.issue(&customer, "c1-7").unwrap();
+    let principal = node.authenticator.authenticate(&token).unwrap();
+    assert_eq!(principal.conversation_id, "c1-7");
+    assert!(!principal.verified);
+    let refused = visit(&node, "web", ("", &token)).await.unwrap_err();
+    assert_eq!(refused.reason(), Unauthenticated);
+}
+
+#[tokio::test]
 async fn malformed_unsigned_foreign_and_expired_tokens_are_refused() {
     let node = Node::start(1, false).await;
     let token = admin_token(&node);

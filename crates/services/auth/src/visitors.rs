@@ -1,7 +1,9 @@
 //! Visitor tokens, which identify one customer on one channel account.
 //!
 //! Invariant: anonymous customers have random IDs that start with [`ANONYMOUS_PREFIX`], and no
-//! verified customer does. Issuing a token writes nothing, unless its JWT links new identities.
+//! verified customer does. A token from a resume link has its conversation's customer, is not
+//! verified, and reaches only that conversation. Issuing a token writes nothing, unless its JWT
+//! links new identities.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +15,7 @@ use requests::methods::Handlers;
 use requests::{normalize, validate};
 use serde::Deserialize;
 use serde_json::Value;
-use service_kit::Address;
+use service_kit::{Address, VisitorTokens};
 
 use crate::jwt::{self, Unverified};
 use crate::tokens::{Claims, Subject, Visitor};
@@ -47,12 +49,30 @@ impl Visitor {
             display_name: self.display_name,
             account: self.account,
             verified: self.verified,
+            conversation_id: self.conversation_id,
             attributes: attributes
                 .map(|(name, value)| CustomerAttribute { name, value })
                 .collect(),
             expires_wall_ms,
             ..Principal::default()
         }
+    }
+}
+
+/// The token is not verified, because a link can be forwarded. It lasts a day and is not renewed.
+impl VisitorTokens for Auth {
+    fn issue(&self, customer: &Address, conversation_id: &str) -> Result<(String, u64), Refusal> {
+        let visitor = Visitor {
+            account: customer.account.clone(),
+            customer: customer.customer.clone(),
+            conversation_id: validate::conversation(conversation_id)?.to_string(),
+            ..Visitor::default()
+        };
+        let claims = Claims {
+            expires_wall_ms: self.now_ms() + DAY_MS,
+            subject: Subject::Visitor(visitor),
+        };
+        Ok((self.signer().sign(&claims), claims.expires_wall_ms))
     }
 }
 
@@ -141,7 +161,7 @@ fn renew(auth: &Auth, request: &v1::CreateVisitorTokenRequest) -> Result<Visitor
         .verify(&request.previous_token, auth.now_ms())?
         .subject
     {
-        Subject::Visitor(visitor) if !visitor.verified && visitor.account == request.account => {
+        Subject::Visitor(visitor) if !visitor.verified && visitor.conversation_id.is_empty() && visitor.account == request.account => {
             Ok(visitor)
         }
         _ => Err(unauthenticated(
@@ -227,5 +247,6 @@ fn verified_visitor(account: &str, identity: Identity) -> Result<Visitor, Refusa
         attributes: attributes
             .map(|attribute| (attribute.name, attribute.value))
             .collect(),
+        conversation_id: String::new(),
     })
 }
