@@ -10,8 +10,12 @@ use status::metrics::MetricsCollector;
 use telemetry::metrics::MetricDesc;
 
 /// The metrics that each service crate declares.
-const SERVICE_METRICS: &[&[MetricDesc]] =
-    &[service_kit::METRICS, audit::METRICS, webhooks::METRICS];
+const SERVICE_METRICS: &[&[MetricDesc]] = &[
+    service_kit::METRICS,
+    audit::METRICS,
+    channels::METRICS,
+    webhooks::METRICS,
+];
 
 /// Returns every metric that a node exports.
 pub fn table() -> Vec<MetricDesc> {

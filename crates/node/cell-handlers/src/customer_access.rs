@@ -82,8 +82,9 @@ impl LeaderHandler {
 }
 
 fn allows(access: CustomerAccess<'_>, conversation: &Conversation) -> bool {
-    access.reaches(conversation.id) && access.allows(
-        conversation.account.as_str(),
-        conversation.customer.as_str(),
-    )
+    access.reaches(conversation.id)
+        && access.allows(
+            conversation.account.as_str(),
+            conversation.customer.as_str(),
+        )
 }

@@ -161,7 +161,11 @@ fn renew(auth: &Auth, request: &v1::CreateVisitorTokenRequest) -> Result<Visitor
         .verify(&request.previous_token, auth.now_ms())?
         .subject
     {
-        Subject::Visitor(visitor) if !visitor.verified && visitor.conversation_id.is_empty() && visitor.account == request.account => {
+        Subject::Visitor(visitor)
+            if !visitor.verified
+                && visitor.conversation_id.is_empty()
+                && visitor.account == request.account =>
+        {
             Ok(visitor)
         }
         _ => Err(unauthenticated(

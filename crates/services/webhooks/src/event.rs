@@ -18,8 +18,11 @@ pub(crate) const ITEM_EVENTS: [&str; 3] = [MESSAGE_CREATED, MESSAGE_UNREAD, NOTI
 const TYPES: &[&str] = &[
     "agent.status_changed",
     "callback.requested",
+    "channel.down",
+    "channel.up",
     "conversation.abandoned",
     "conversation.assigned",
+    "conversation.channel_changed",
     "conversation.closed",
     "conversation.disposition_set",
     "conversation.opened",
@@ -33,6 +36,7 @@ const TYPES: &[&str] = &[
     "incident.resolved",
     "incident.updated",
     MESSAGE_CREATED,
+    "message.failed",
     MESSAGE_UNREAD,
     NOTICE_CREATED,
 ];

@@ -53,6 +53,7 @@ const DETAIL_FIELDS: &[&str] = &[
     "disposition",
     "dry_run",
     "duration_ms",
+    "enabled",
     "event_id",
     "event_types",
     "expected_version",
@@ -86,6 +87,7 @@ const REASON_SERVICES: &[&str] = &[
     "/antiphon.api.v1.ClusterService/",
     "/antiphon.api.v1.SupervisorService/",
     "/antiphon.customers.v1.CustomerService/",
+    "/antiphon.channels.v1.ChannelService/",
 ];
 /// Maximum recorded length of a reason, in bytes.
 const REASON_BYTES_MAX: usize = 160;
