@@ -5,7 +5,7 @@ use std::time::Duration;
 use adapters::{Options, ProviderError};
 
 use crate::api::Api;
-use crate::testing::*;
+use crate::fakes_test::*;
 
 fn names() -> Vec<&'static str> {
     Vec::from_iter(crate::factories().iter().map(|factory| factory.spec().name))

@@ -4,7 +4,7 @@ use adapters::{FileContent, WebhookRequest};
 use outbound::signing;
 use serde_json::json;
 
-use crate::testing::*;
+use crate::fakes_test::*;
 
 fn request(signature: &str, body: &str) -> WebhookRequest {
     let headers = [

@@ -22,9 +22,9 @@ mod api_test;
 #[cfg(test)]
 mod custom_test;
 #[cfg(test)]
-mod telegram_test;
+mod fakes_test;
 #[cfg(test)]
-mod testing;
+mod telegram_test;
 #[cfg(test)]
 mod twilio_test;
 #[cfg(test)]

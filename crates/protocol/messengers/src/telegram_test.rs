@@ -5,7 +5,7 @@ use std::time::Duration;
 use adapters::{FileContent, ProviderError};
 use serde_json::{Value, json};
 
-use crate::testing::*;
+use crate::fakes_test::*;
 
 fn ok(result: Value) -> Value {
     json!({"ok": true, "result": result})

@@ -5,7 +5,7 @@ use base64::Engine as _;
 use ring::hmac;
 use serde_json::json;
 
-use crate::testing::*;
+use crate::fakes_test::*;
 
 const MEDIA_URL: &str = "https://api.twilio.com/2010-04-01/Accounts/AC1/Messages/MM1/Media/ME1";
 

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::testing::*;
+use crate::fakes_test::*;
 
 const AES_KEY: (&str, &str) = ("aes_key", "abcdefghijklmnopqrstuvwxyz0123456789ABCDEFG");
 const QUERY: &str = "timestamp=1700000000&nonce=n1&echostr=e1\

@@ -3,8 +3,8 @@
 use adapters::WebhookRequest;
 use serde_json::json;
 
+use crate::fakes_test::*;
 use crate::signature::Fields;
-use crate::testing::*;
 
 /// Returns a request with the signature from Weibo's documentation.
 fn signed(body: &str) -> WebhookRequest {

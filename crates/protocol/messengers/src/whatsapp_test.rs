@@ -7,7 +7,7 @@ use data_encoding::HEXLOWER;
 use ring::hmac;
 use serde_json::{Value, json};
 
-use crate::testing::*;
+use crate::fakes_test::*;
 
 fn error(code: u64) -> Value {
     json!({"error": {"code": code, "message": "SECRET"}})

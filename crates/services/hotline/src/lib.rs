@@ -69,10 +69,7 @@ pub fn register(
     let address = socket.as_ref().map(UdpSocket::local_addr).transpose()?;
     let hotlines = Hotlines::new(context, address);
     if let Some(socket) = socket {
-        let socket = {
-            let _runtime = context.env.edge.handle().enter();
-            tokio::net::UdpSocket::from_std(socket)?
-        };
+        let socket = server::register_socket(socket, &context.env.edge)?;
         let task = server::run(hotlines.clone(), socket);
         context.env.edge.spawn("hotline", task).detach();
     }

@@ -8,6 +8,16 @@ use tokio::time::{MissedTickBehavior, interval};
 use crate::Hotlines;
 use crate::health::PROBE_INTERVAL;
 
+/// Hands a bound, nonblocking socket to an executor. The platform's network has no UDP, so this is
+/// the only file of the service that uses the operating system.
+pub(crate) fn register_socket(
+    socket: std::net::UdpSocket,
+    executor: &platform::Executor,
+) -> std::io::Result<UdpSocket> {
+    let _runtime = executor.handle().enter();
+    UdpSocket::from_std(socket)
+}
+
 /// The largest UDP payload.
 const DATAGRAM_BYTES_MAX: usize = 65_535;
 

@@ -84,11 +84,7 @@ fn command(stored: &Stored) -> DecodeResult<Command> {
         Stored::Assign(cmd) => Command::Assign(assign(cmd)?),
         Stored::PauseQueue(cmd) => Command::PauseQueue(queue_action(cmd)?),
         Stored::ResumeQueue(cmd) => Command::ResumeQueue(queue_action(cmd)?),
-        Stored::SetShift(set) => Command::SetShift(SetShift {
-            agent: name(&set.agent, "set_shift.agent")?,
-            shift: shift(set.shift)?,
-            no_time_queues: blocked_queues(&set.blocked_queues)?,
-        }),
+        Stored::SetShift(set) => Command::SetShift(set_shift(set)?),
         Stored::OverflowQueue(action) => Command::OverflowQueue(overflow_queue(action)?),
         Stored::StartRemoteRequest(action) => {
             Command::RequestRemoteAgent(cross_cell::request_remote_agent(action)?)
@@ -376,6 +372,14 @@ fn sign_out_agent(stored: &pb::SignOutAgent) -> DecodeResult<acd::command::SignO
         request_id: request_id(stored.request_id.as_ref())?,
         supervisor: name(&stored.supervisor, "supervisor")?,
         reason: stored.reason.clone(),
+    })
+}
+
+fn set_shift(stored: &pb::SetShift) -> DecodeResult<SetShift> {
+    Ok(SetShift {
+        agent: name(&stored.agent, "set_shift.agent")?,
+        shift: shift(stored.shift)?,
+        no_time_queues: blocked_queues(&stored.blocked_queues)?,
     })
 }
 

@@ -57,12 +57,7 @@ pub(super) fn random_config(n: u16) -> RoutingConfig {
     }
     if n & 4_096 != 0 {
         sales.requires = vec![Requirement::Skill(skill("law"), Level(1))];
-        sales.overflow = vec![OverflowStep {
-            after_ms: 20_000,
-            trigger: OverflowTrigger::default(),
-            requires: Vec::new(),
-            callback: false,
-        }];
+        sales.overflow = vec![any_agent_after(20_000)];
     }
     if n & 16_384 != 0 {
         sales.costs = vec![lawyers_cost()];
@@ -77,6 +72,15 @@ pub(super) fn random_config(n: u16) -> RoutingConfig {
         config.queues.remove(&queue("sales"));
     }
     config
+}
+
+fn any_agent_after(after_ms: u64) -> OverflowStep {
+    OverflowStep {
+        after_ms,
+        trigger: OverflowTrigger::default(),
+        requires: Vec::new(),
+        callback: false,
+    }
 }
 
 /// Returns the routing penalty that other cells incur for using an agent with the skill `law` at

@@ -39,11 +39,14 @@ pub const STATE_MACHINES: &[&str] = &[
 pub const CODEC: &str = "crates/model/codec/src/";
 /// The source of the `platform` crate.
 pub const PLATFORM: &str = "crates/base/platform/src/";
-/// Crates that may refer to a simulation: test tools, and `whatif`, which simulates a workload.
+/// Crates that may refer to a simulation: test tools, `whatif`, which simulates a workload, and the
+/// simulated channels of the demo.
 pub const SIMULATION_AWARE: &[&str] = &[
+    "crates/apps/cli/src/local/demo",
     "crates/apps/cli/src/whatif.rs",
     "crates/base/mutants/",
     "crates/routing/whatif/",
+    "crates/services/channel-simulator/",
     "crates/testing/",
 ];
 /// The substring that marks an identifier as referring to the simulation.
@@ -203,6 +206,7 @@ fn simulation_references(file: &TextFile, code: &RustCode, found: &mut Found) {
     for (at, token) in code.tokens.iter().enumerate() {
         let is_feature_name = at >= 2 && code.tokens[at - 2].text == "feature";
         let mentions_sim = match token.kind {
+            TokenKind::Ident if token.text == "channel_simulator" => false,
             TokenKind::Ident => token.text.to_lowercase().contains(SIMULATED),
             TokenKind::Literal if is_feature_name => {
                 token.text == "\"sim\"" || token.text.contains(SIMULATED)
