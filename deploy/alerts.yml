@@ -286,3 +286,27 @@ groups:
         annotations:
           summary: "Worker {{ $labels.worker }} missed events of {{ $labels.group }}"
           runbook: "runbook.md#worker-missed-events"
+
+  - name: antiphon-channels
+    rules:
+      # `max` ignores a node that is cut off. A disabled account has no series.
+      - alert: ChannelDown
+        expr: max by (account) (antiphon_channel_up) == 0
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "No site reaches the provider of channel account {{ $labels.account }}"
+          runbook: "runbook.md#channel-down"
+
+      - alert: ChannelOutboxGrowing
+        expr: |
+          sum by (account) (antiphon_channel_outbox_conversations) > 20
+          and sum by (account) (antiphon_channel_outbox_conversations)
+            > sum by (account) (antiphon_channel_outbox_conversations offset 10m)
+        for: 10m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $value }} conversations on channel account {{ $labels.account }} have unsent replies"
+          runbook: "runbook.md#channel-outbox-growing"

@@ -468,3 +468,29 @@ tests:
         eval_time: 9m
         exp_samples:
           - { labels: '{group="c1"}', value: 1 }
+
+  - name: one provider is down and its outbox grows, while another is only cut off from one node
+    interval: 1m
+    input_series:
+      - series: 'antiphon_channel_up{account="wechat", instance="fra"}'
+        values: "1x4 0x30"
+      - series: 'antiphon_channel_up{account="mail", instance="fra"}'
+        values: "1x35"
+      - series: 'antiphon_channel_up{account="mail", instance="sha"}'
+        values: "0x35"
+      - series: 'antiphon_channel_outbox_conversations{account="wechat", instance="fra"}'
+        values: "0x4 5+5x30"
+      - series: 'antiphon_channel_outbox_conversations{account="mail", instance="fra"}'
+        values: "200-5x35"
+    alert_rule_test:
+      - { alertname: ChannelDown, eval_time: 5m, exp_alerts: [] }
+      - { alertname: ChannelOutboxGrowing, eval_time: 15m, exp_alerts: [] }
+    promql_expr_test:
+      - expr: count by (account) (ALERTS{alertname="ChannelDown", alertstate="firing"})
+        eval_time: 7m
+        exp_samples:
+          - { labels: '{account="wechat"}', value: 1 }
+      - expr: count by (account) (ALERTS{alertname="ChannelOutboxGrowing", alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - { labels: '{account="wechat"}', value: 1 }

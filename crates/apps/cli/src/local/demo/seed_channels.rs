@@ -1,0 +1,196 @@
+//! The demo's simulated channels, customer profiles, playbooks and past incident.
+
+use anyhow::Context as _;
+use channels::v1::{ChannelSettings, SetChannelRequest};
+use client::Client;
+use customers::v1::{CreateCustomerRequest, CustomerDetails, Identity};
+use futures::future::{join4, try_join, try_join_all};
+use incidents::v1::{IncidentDetails, IncidentKind, IncidentScope, Playbook, Severity};
+
+use super::{MAIL_ACCOUNT, MESSENGER_ACCOUNT, VISITOR_ACCOUNT};
+
+/// A number from the range that is reserved for fiction.
+const HOTLINE: &str = "+1 202 555 0142";
+const REPLY_WINDOW_MS: u64 = 48 * 3_600_000;
+
+struct Profile {
+    name: &'static str,
+    /// The language, the region and the time zone.
+    locale: [&'static str; 3],
+    level: &'static str,
+    tags: &'static [&'static str],
+    /// The account and the address of each verified identity.
+    identities: &'static [(&'static str, &'static str)],
+}
+
+const PROFILES: [Profile; 4] = [
+    Profile {
+        name: "Li Wei",
+        locale: ["en", "CN", "Asia/Shanghai"],
+        level: "gold",
+        tags: &["frequent-flyer"],
+        identities: &[
+            (MESSENGER_ACCOUNT, "li-wei"),
+            (MAIL_ACCOUNT, "li.wei@example.com"),
+        ],
+    },
+    Profile {
+        name: "Katrin Brandt",
+        locale: ["de", "DE", "Europe/Berlin"],
+        level: "silver",
+        tags: &["business"],
+        identities: &[(MAIL_ACCOUNT, "katrin.brandt@example.com")],
+    },
+    Profile {
+        name: "Dana Okafor",
+        locale: ["en", "US", "America/New_York"],
+        level: "platinum",
+        tags: &["business", "vip"],
+        identities: &[(MAIL_ACCOUNT, "dana.okafor@example.com")],
+    },
+    Profile {
+        name: "陈晓梅",
+        locale: ["zh", "CN", "Asia/Shanghai"],
+        level: "",
+        tags: &[],
+        identities: &[(MESSENGER_ACCOUNT, "chen-xiaomei")],
+    },
+];
+
+/// Stores the sample data, and returns what failed.
+pub async fn store(admin: &Client) -> Vec<anyhow::Error> {
+    let (accounts, profiles, playbooks, incident) = join4(
+        connect_accounts(admin),
+        try_join_all(PROFILES.iter().map(|it| admin.call(it.request()))),
+        store_playbooks(admin),
+        record_incident(admin),
+    )
+    .await;
+    let results = [
+        accounts.context("cannot connect the simulated channels"),
+        (profiles.map(drop)).context("cannot store the sample customers"),
+        playbooks.context("cannot store the sample playbooks"),
+        incident.context("cannot store the sample incident"),
+    ];
+    results.into_iter().filter_map(Result::err).collect()
+}
+
+async fn connect_accounts(admin: &Client) -> anyhow::Result<()> {
+    let connect = |account: &str, kind: &str, settings: ChannelSettings| {
+        admin.call(SetChannelRequest {
+            account: account.to_owned(),
+            settings: Some(ChannelSettings {
+                adapter: channel_simulator::ADAPTER.to_owned(),
+                options: [("kind".to_owned(), kind.to_owned())].into(),
+                ..settings
+            }),
+            ..Default::default()
+        })
+    };
+    let messenger = ChannelSettings {
+        display_name: "WeChat".to_owned(),
+        fallback_accounts: vec![MAIL_ACCOUNT.to_owned(), VISITOR_ACCOUNT.to_owned()],
+        hotline: HOTLINE.to_owned(),
+        reply_window_ms: REPLY_WINDOW_MS,
+        reply_quota: 5,
+        ..Default::default()
+    };
+    let mailbox = ChannelSettings {
+        display_name: "Email".to_owned(),
+        public_address: "help@example.com".to_owned(),
+        ..Default::default()
+    };
+    try_join(
+        connect(MESSENGER_ACCOUNT, "messenger", messenger),
+        connect(MAIL_ACCOUNT, "mailbox", mailbox),
+    )
+    .await?;
+    let offer = callbacks::v1::SetCallbackSettingsRequest {
+        account: VISITOR_ACCOUNT.to_owned(),
+        settings: Some(callbacks::v1::CallbackSettings {
+            phone: true,
+            email_account: MAIL_ACCOUNT.to_owned(),
+        }),
+        ..Default::default()
+    };
+    admin.call(offer).await?;
+    Ok(())
+}
+
+impl Profile {
+    fn request(&self) -> CreateCustomerRequest {
+        let [language, region, time_zone] = self.locale.map(str::to_owned);
+        let identity = |&(account, address): &(&str, &str)| Identity {
+            account: account.to_owned(),
+            address: address.to_owned(),
+            verified: true,
+        };
+        CreateCustomerRequest {
+            details: Some(CustomerDetails {
+                name: self.name.to_owned(),
+                language,
+                region,
+                time_zone,
+                level: self.level.to_owned(),
+                tags: self.tags.iter().copied().map(str::to_owned).collect(),
+                ..Default::default()
+            }),
+            identities: self.identities.iter().map(identity).collect(),
+            ..Default::default()
+        }
+    }
+}
+
+async fn store_playbooks(admin: &Client) -> anyhow::Result<()> {
+    let outage = Playbook {
+        name: "booking-outage".to_owned(),
+        description: "Offers callbacks, and asks customers to come back later.".to_owned(),
+        offer_callbacks: true,
+        ask_to_return_later: true,
+        ..Default::default()
+    };
+    let peak = Playbook {
+        name: "sales-peak".to_owned(),
+        description: "Pauses the leisure queue to free its agents, and offers callbacks.".to_owned(),
+        pause_queues: vec!["leisure-en".to_owned()],
+        offer_callbacks: true,
+        ..Default::default()
+    };
+    for playbook in [outage, peak] {
+        let set = incidents::v1::SetPlaybookRequest {
+            playbook: Some(playbook),
+            ..Default::default()
+        };
+        admin.call(set).await?;
+    }
+    Ok(())
+}
+
+async fn record_incident(admin: &Client) -> anyhow::Result<()> {
+    let text = "Some card payments failed during booking.";
+    let open = incidents::v1::OpenIncidentRequest {
+        details: Some(IncidentDetails {
+            title: "Card payments fail during booking".to_owned(),
+            description: "The payment provider declined valid cards.".to_owned(),
+            kind: IncidentKind::TechnicalFault.into(),
+            severity: Severity::Minor.into(),
+            scope: Some(IncidentScope {
+                accounts: vec!["web-us".to_owned(), "app-us".to_owned()],
+                ..Default::default()
+            }),
+            notice: Some(incidents::v1::Notice {
+                texts: [("en".to_owned(), text.to_owned())].into(),
+                ..Default::default()
+            }),
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    let resolve = incidents::v1::ResolveIncidentRequest {
+        incident_id: admin.call(open).await?.incident_id,
+        resolution: "The payment provider reverted a faulty release.".to_owned(),
+        ..Default::default()
+    };
+    admin.call(resolve).await?;
+    Ok(())
+}

@@ -1,0 +1,175 @@
+//! The `simulated` adapter.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use adapters::{
+    Adapter, AdapterFactory, AdapterSpec, Capabilities, Event, InboundMessage, OptionError,
+    OptionSpec, Options, OutboundMessage, Polled, ProviderError,
+};
+use platform::Env;
+use proto_api::v1::Refusal;
+use service_kit::{CONTROL_GROUP, Entity as _, Snapshot, Store};
+
+use crate::provider::{self, TEXT_BYTES_MAX};
+use crate::stored::{Entry, Outage};
+
+const POLL_WAIT: Duration = Duration::from_secs(25);
+const POLL_EVENTS_MAX: usize = 50;
+
+const SPEC: AdapterSpec = AdapterSpec {
+    name: crate::ADAPTER,
+    display_name: "Simulator",
+    description: "A messenger or a mailbox inside a development cluster.",
+    experimental: false,
+    options: &[OptionSpec::optional(
+        "kind",
+        "messenger",
+        "`messenger` has templates and sends each file separately. `mailbox` behaves like email.",
+    )],
+};
+
+pub(crate) struct Factory(pub(crate) Store);
+
+#[async_trait::async_trait]
+impl AdapterFactory for Factory {
+    fn spec(&self) -> &'static AdapterSpec {
+        &SPEC
+    }
+
+    async fn build(
+        &self,
+        account: &str,
+        options: &Options,
+        env: &Env,
+    ) -> Result<Arc<dyn Adapter>, OptionError> {
+        let is_mailbox = match options.get("kind") {
+            "messenger" => false,
+            "mailbox" => true,
+            _ => return Err(OptionError::new("kind", "must be `messenger` or `mailbox`")),
+        };
+        Ok(Arc::new(Simulated {
+            store: self.0.clone(),
+            env: env.clone(),
+            account: account.to_owned(),
+            is_mailbox,
+        }))
+    }
+}
+
+struct Simulated {
+    store: Store,
+    env: Env,
+    account: String,
+    is_mailbox: bool,
+}
+
+fn down() -> ProviderError {
+    ProviderError::Unavailable("the simulated provider is down".to_owned())
+}
+
+/// A failure of the cluster's own store must not count against the provider's health.
+fn busy(_: Refusal) -> ProviderError {
+    ProviderError::RetryAfter(Duration::from_secs(1))
+}
+
+impl Simulated {
+    /// Returns the provider's records, or fails while it is down.
+    fn reach(&self) -> Result<Snapshot, ProviderError> {
+        let records = self.store.local_control();
+        match records.get::<Outage>(&self.account).map_err(busy)? {
+            Some(_) => Err(down()),
+            None => Ok(records),
+        }
+    }
+
+    /// Returns the customers' messages after a revision, or `None` if there are none.
+    fn fetch(&self, after: u64) -> Result<Option<Polled>, ProviderError> {
+        let key = provider::inbound_key(&self.account);
+        let mut found = provider::entries(&self.reach()?, &key, after).map_err(busy)?;
+        found.truncate(POLL_EVENTS_MAX);
+        let event = |entry: Entry| {
+            Event::Message(InboundMessage {
+                provider_id: entry.key,
+                sender: entry.address,
+                sender_name: entry.display_name,
+                text: entry.text,
+                sent_ms: entry.wall_ms,
+                ..InboundMessage::default()
+            })
+        };
+        let cursor = found.last().map(|last| last.revision.to_string());
+        Ok(cursor.map(|cursor| Polled {
+            events: found.into_iter().map(|it| event(it.value)).collect(),
+            cursor,
+        }))
+    }
+}
+
+#[async_trait::async_trait]
+impl Adapter for Simulated {
+    fn capabilities(&self) -> Capabilities {
+        Capabilities {
+            polls: true,
+            reply_window: None,
+            reply_quota: None,
+            text_bytes_max: TEXT_BYTES_MAX,
+            combines_files: self.is_mailbox,
+            templates: !self.is_mailbox,
+            sender_is_forgeable: self.is_mailbox,
+            probe_interval: Duration::from_secs(1),
+        }
+    }
+
+    async fn poll(&self, cursor: &str) -> Result<Polled, ProviderError> {
+        let after = cursor.parse().unwrap_or(0);
+        let replica = self.store.replica(CONTROL_GROUP);
+        let mut revisions = replica.map(|replica| replica.revisions());
+        let deadline = tokio::time::Instant::now() + POLL_WAIT;
+        loop {
+            if let Some(polled) = self.fetch(after)? {
+                return Ok(polled);
+            }
+            let Some(revisions) = &mut revisions else {
+                break;
+            };
+            let changed = tokio::time::timeout_at(deadline, revisions.changed()).await;
+            if !matches!(changed, Ok(Ok(()))) {
+                break;
+            }
+        }
+        Ok(Polled {
+            events: Vec::new(),
+            cursor: cursor.to_owned(),
+        })
+    }
+
+    async fn send(&self, message: &OutboundMessage) -> Result<String, ProviderError> {
+        let text = match &message.template {
+            Some(template) => format!("[{}] {}", template.name, template.parameters.join(", ")),
+            None => message.text.clone(),
+        };
+        let entry = Entry {
+            account: self.account.clone(),
+            key: format!("out-{}", message.idempotency_key),
+            address: requests::normalize::customer(&message.recipient),
+            text,
+            file_names: message.files.iter().map(|it| it.name.clone()).collect(),
+            wall_ms: self.env.clock.now_ms(),
+            ..Entry::default()
+        };
+        let mut writes = provider::append(&self.reach()?, &entry).map_err(busy)?;
+        writes.require_absent::<Outage>(&self.account);
+        let committed = self.store.commit(CONTROL_GROUP, writes).await;
+        if committed.map_err(busy)?.is_none() {
+            // Either an earlier attempt succeeded, or the local replica has yet to see an outage.
+            let earlier = self.store.get::<Entry>(CONTROL_GROUP, &entry.id()).await;
+            earlier.map_err(busy)?.ok_or_else(down)?;
+        }
+        Ok(String::new())
+    }
+
+    async fn probe(&self) -> Result<(), ProviderError> {
+        self.reach().map(drop)
+    }
+}

@@ -1,0 +1,89 @@
+//! The simulated provider's records.
+
+use std::sync::Arc;
+
+use proto_api::v1::Refusal;
+use service_kit::{Entity, Snapshot, Stored, Transaction};
+
+use crate::stored::{Entry, Outage};
+
+pub(crate) const DAY_MS: u64 = 86_400_000;
+/// The number of messages that an account keeps.
+pub(crate) const ENTRIES_MAX: usize = 2_000;
+/// The longest text of a message.
+pub(crate) const TEXT_BYTES_MAX: usize = 4 * 1024;
+
+impl Entity for Entry {
+    const KIND: &'static str = "simulated_message";
+
+    fn id(&self) -> String {
+        format!("{}/{}", self.account, self.key)
+    }
+
+    fn index_keys(&self) -> Vec<String> {
+        let mut keys = vec![
+            account_key(&self.account),
+            thread_key(&self.account, &self.address),
+        ];
+        keys.extend(self.from_customer.then(|| inbound_key(&self.account)));
+        keys
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        self.wall_ms + 7 * DAY_MS
+    }
+}
+
+impl Entity for Outage {
+    const KIND: &'static str = "simulated_outage";
+
+    fn id(&self) -> String {
+        self.account.clone()
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        self.expires_wall_ms
+    }
+}
+
+fn account_key(account: &str) -> String {
+    format!("account/{account}")
+}
+
+/// Returns the index key of the messages that an account's customers wrote.
+pub(crate) fn inbound_key(account: &str) -> String {
+    format!("inbound/{account}")
+}
+
+/// Returns the index key of the messages from and to one customer.
+pub(crate) fn thread_key(account: &str, address: &str) -> String {
+    format!("thread/{account}/{address}")
+}
+
+/// Returns the messages that have an index key and were written after a revision, oldest first.
+pub(crate) fn entries(
+    records: &Snapshot,
+    index_key: &str,
+    after: u64,
+) -> Result<Vec<Stored<Entry>>, Refusal> {
+    let found = records.0.find(Entry::KIND, index_key);
+    let mut found = Vec::from_iter(found.filter(|record| record.revision > after));
+    found.sort_by_key(|record| record.revision);
+    let found = found.into_iter().map(Arc::as_ref);
+    found.map(Stored::decode).collect()
+}
+
+/// Returns the writes that add a message and delete the account's oldest ones beyond the limit.
+pub(crate) fn append(records: &Snapshot, entry: &Entry) -> Result<Transaction, Refusal> {
+    let mut writes = Transaction::default();
+    writes.create(entry);
+    let mut kept = Vec::from_iter(records.0.find(Entry::KIND, &account_key(&entry.account)));
+    kept.sort_by_key(|record| record.revision);
+    for record in kept.iter().rev().skip(ENTRIES_MAX - 1) {
+        let id = Stored::<Entry>::decode(record)?.value.id();
+        if id != entry.id() {
+            writes.delete::<Entry>(&id);
+        }
+    }
+    Ok(writes)
+}
