@@ -7,6 +7,7 @@
 mod agent;
 mod attachment;
 mod callback;
+mod channel;
 mod cluster;
 mod credentials;
 mod customer;
@@ -32,6 +33,10 @@ pub use self::wallboard::{ThresholdsArgs, WallboardArgs, WallboardCommand};
 pub use agent::{AgentArgs, AgentCommand, AgentMoveArgs, AgentSignOutArgs};
 pub use attachment::{AttachmentArgs, AttachmentCommand, AttachmentSettingsArgs};
 pub use callback::{CallbackArgs, CallbackCommand, CallbackRequestArgs, CallbackSettingsArgs};
+pub use channel::{
+    ChannelAccountArgs, ChannelArgs, ChannelCommand, ChannelRejectedArgs, ChannelSetArgs,
+    DeliveryCommand, DeliveryTargetArgs,
+};
 pub use cli_kit::OutputFormat;
 pub use cluster::{
     CellArgs, CellCommand, DrainArgs, DrillArgs, DrillCommand, DrillEndArgs, DrillSiteArgs,
@@ -179,6 +184,8 @@ pub enum Command {
     Replay(ReplayArgs),
     /// Configure the chat widget of a channel account.
     Widget(WidgetArgs),
+    /// Connect channel accounts to email and messengers, and check their health.
+    Channel(ChannelArgs),
     /// Distribute phone calls among the sites' PBXs.
     Hotline(HotlineArgs),
     /// List and request callbacks, and set what customers are offered.
@@ -557,6 +564,8 @@ pub enum ConversationCommand {
     /// Close a conversation.
     #[command(visible_alias = "end")]
     Close(ConversationActionArgs),
+    #[command(flatten)]
+    Channel(DeliveryCommand),
 }
 
 /// Filters for `antiphon conversation search`.
@@ -644,7 +653,7 @@ mod tests {
             .collect();
         let expected = "dev init serve join token key recover login logout whoami context user \
          api-key secret status verify preflight routing intents wallboard queue agent shift \
-         conversation customer canned-reply attachment team-chat site node spool layout drill incident playbook cell replay widget hotline callback webhook event config \
+         conversation customer canned-reply attachment team-chat site node spool layout drill incident playbook cell replay widget channel hotline callback webhook event config \
          log whatif report audit support-bundle completion man version";
         assert_eq!(names.join(" "), expected);
     }

@@ -212,7 +212,11 @@ async fn adapters(conn: &CliConnection, name: Option<String>) -> Result<(), CliE
         }
         let mut table = new_table(&["ADAPTER", "DESCRIPTION"]);
         for it in listed.adapters {
-            let note = if it.experimental { " (experimental)" } else { "" };
+            let note = if it.experimental {
+                " (experimental)"
+            } else {
+                ""
+            };
             table.add_row([it.name + note, it.description]);
         }
         out!("{}", render_table(&table));

@@ -5,6 +5,7 @@
 //! their own client, not through the CLI.
 
 mod actions;
+mod delivery;
 pub mod explain;
 mod tag;
 
@@ -55,6 +56,7 @@ pub async fn run(args: ConversationArgs, terminal: Terminal) -> Result<Exit, Cli
             list(&conn, request).await
         }
         ConversationCommand::Search(args) => crate::archive::search(args).await,
+        ConversationCommand::Channel(command) => delivery::run(command, terminal).await,
         ConversationCommand::Tag(args) => tag::run(args).await,
         ConversationCommand::Show { id, conn } => {
             let conn = CliConnection::from_args(&conn)?;

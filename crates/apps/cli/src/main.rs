@@ -16,6 +16,7 @@ mod audit;
 mod callback;
 mod canned_reply;
 mod cell;
+mod channel;
 mod connection;
 mod contexts;
 mod conversation;
@@ -201,6 +202,7 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
         Command::TeamChat(args) => team_chat::run(args).await,
         Command::Wallboard(args) => wallboard::run(args).await,
         Command::Widget(args) => widget::run(args).await,
+        Command::Channel(args) => channel::run(args, terminal).await,
         Command::Hotline(args) => hotline::run(args).await,
         Command::Callback(args) => callback::run(args).await,
         Command::Webhook(args) => webhook::run(args, terminal).await,

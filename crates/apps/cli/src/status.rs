@@ -3,6 +3,7 @@
 //! The second line reports overall health, and the exit code is 3 if the cluster needs attention.
 //! `view` renders the sections, and `wait` implements `--wait`.
 
+mod providers;
 mod retention;
 mod view;
 mod wait;
@@ -39,20 +40,21 @@ pub async fn run(
     if let Some(WaitState::Healthy) = args.wait {
         let (last, result) = wait::until_healthy(args.timeout, fetch).await;
         if let Some(status) = last {
-            print(args, &status, terminal)?;
+            print(args, &status, &providers::fetch(conn).await, terminal)?;
         }
         return result.map(|()| Exit::Ok);
     }
     if !args.watch {
         let status = fetch().await?;
-        print(args, &status, terminal)?;
+        print(args, &status, &providers::fetch(conn).await, terminal)?;
         return Ok(exit_for_health(&status));
     }
     loop {
-        let result = with_timeout(WATCH_TIMEOUT, fetch()).await;
+        let status = with_timeout(WATCH_TIMEOUT, fetch());
+        let (result, listed) = futures::join!(status, providers::fetch(conn));
         terminal.clear();
         match result {
-            Ok(status) => print(args, &status, terminal)?,
+            Ok(status) => print(args, &status, &listed, terminal)?,
             Err(failure) => eprint!("{}", failure.render(terminal.for_stderr())),
         }
         tokio::time::sleep(WATCH_INTERVAL).await;
@@ -112,11 +114,25 @@ pub async fn with_timeout<T>(
 fn print(
     args: &StatusArgs,
     status: &api::GetStatusResponse,
+    listed: &channels::v1::ListChannelsResponse,
     terminal: Terminal,
 ) -> Result<(), CliError> {
     match args.conn.output {
-        OutputFormat::Json => json::print("GetStatusResponse", status)?,
-        OutputFormat::Table => out!("{}", view::render(status, args.verbose, terminal)),
+        OutputFormat::Json => {
+            let mut value = json::to_value("GetStatusResponse", status)?;
+            if !listed.channels.is_empty() {
+                value["channels"] =
+                    json::to_value("ListChannelsResponse", listed)?["channels"].take();
+            }
+            out!("{value:#}\n");
+        }
+        OutputFormat::Table => {
+            let cluster = view::render(status, args.verbose, terminal);
+            out!(
+                "{cluster}{}",
+                providers::render(listed, args.verbose, terminal)
+            );
+        }
     }
     Ok(())
 }

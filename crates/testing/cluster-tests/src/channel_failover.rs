@@ -18,6 +18,8 @@ use crate::conversations::{
 
 const MESSENGER: &str = "app-us";
 const MAIL: &str = "mail-us";
+/// An agent who serves the queue of both accounts.
+const AGENT: &str = "grace-miller";
 
 /// Polls until `check` returns a value.
 async fn until<T>(what: &str, check: impl AsyncFn() -> Option<T>) -> T {
@@ -238,7 +240,10 @@ async fn outage_moves_conversations_with_their_agent_and_position_and_they_fail_
     let waiting = center.open("bob", "second in line").await;
     center.open("joe", "third in line").await;
     let places = async || {
-        let both = [center.summary(&active).await, center.summary(&waiting).await];
+        let both = [
+            center.summary(&active).await,
+            center.summary(&waiting).await,
+        ];
         both.map(|it| (it.state(), it.position, it.agent))
     };
     let before = places().await;

@@ -17,6 +17,7 @@ mod archiving;
 mod attached_files;
 mod audit_log;
 mod callback_requests;
+mod channel_failover;
 mod control_lost;
 mod conversations;
 mod credentials;

@@ -13,6 +13,7 @@ mod model;
 mod routing;
 mod sample;
 mod seed;
+mod seed_channels;
 
 use std::time::Duration;
 
@@ -31,6 +32,10 @@ pub use seed::prepare;
 
 /// The channel account of the widget on the demo page.
 const VISITOR_ACCOUNT: &str = "demo";
+/// The channel account of the simulated messenger.
+const MESSENGER_ACCOUNT: &str = "demo-wechat";
+/// The channel account of the simulated mailbox.
+const MAIL_ACCOUNT: &str = "demo-mail";
 /// How long a simulated person retries a call. It outlasts a failover.
 const CALL_BUDGET: Duration = Duration::from_secs(60);
 

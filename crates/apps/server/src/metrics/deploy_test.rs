@@ -197,7 +197,9 @@ fn dashboard_uses_existing_metrics_and_labels() {
             );
         }
     }
-    let subjects = ["RPCs", "Raft", "Disk", "Archive", "Queues", "Agents"];
+    let subjects = [
+        "RPCs", "Raft", "Disk", "Archive", "Queues", "Agents", "Channels",
+    ];
     assert_eq!(rows, subjects);
     for name in [
         "antiphon_rpc_requests_total",

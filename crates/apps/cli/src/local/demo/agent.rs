@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::model::{BREAK_PERIOD, Member};
 use super::sample::{DemoSpeaker, TRANSFERRED_VISITOR, Turn};
-use super::{VISITOR_ACCOUNT, customer};
+use super::{MAIL_ACCOUNT, MESSENGER_ACCOUNT, VISITOR_ACCOUNT, customer};
 
 /// The average time to accept an offer.
 const ACCEPT_PAUSE: Duration = Duration::from_secs(3);
@@ -100,7 +100,7 @@ async fn take_breaks(handle: &AgentSessionHandle, member: &Member, started: Inst
 /// Returns the turns to play in a conversation, or `None` if it is not for a simulated agent. A
 /// dialogue that another agent began continues about where it stopped.
 fn remaining_turns(summary: &api::ConversationSummary) -> Option<&'static [Turn]> {
-    if summary.account == VISITOR_ACCOUNT {
+    if [VISITOR_ACCOUNT, MESSENGER_ACCOUNT, MAIL_ACCOUNT].contains(&summary.account.as_str()) {
         return Some(TRANSFERRED_VISITOR);
     }
     let turns = customer::dialogue_of(&summary.customer)?.turns;

@@ -1,13 +1,14 @@
 //! The demo's sample data: the widget, canned replies, suggested tags and team chat messages.
+//! `seed_channels` has the rest.
 //!
 //! The data is written only while the demo's widget has no stored settings, so a restart with
 //! `--data` neither repeats it nor undoes changes to it.
 
 use anyhow::Context as _;
 use client::Client;
-use futures::future::join3;
+use futures::future::join4;
 
-use super::{VISITOR_ACCOUNT, routing};
+use super::{VISITOR_ACCOUNT, routing, seed_channels};
 
 const COMPANY: &str = "Meridian Travel";
 /// The color of the company on the demo page.
@@ -120,10 +121,11 @@ pub async fn prepare(admin: &Client) -> Vec<anyhow::Error> {
         Ok(false) => return Vec::new(),
         Err(error) => return vec![error.context("cannot enable the demo page's widget")],
     }
-    let (replies, tags, messages) = join3(
+    let (replies, tags, messages, mut failures) = join4(
         store_canned_replies(admin),
         suggest_tags(admin),
         post_team_messages(admin),
+        seed_channels::store(admin),
     )
     .await;
     let results = [
@@ -131,7 +133,8 @@ pub async fn prepare(admin: &Client) -> Vec<anyhow::Error> {
         tags.context("cannot store the sample tags"),
         messages.context("cannot post the sample team messages"),
     ];
-    results.into_iter().filter_map(Result::err).collect()
+    failures.extend(results.into_iter().filter_map(Result::err));
+    failures
 }
 
 /// Stores the widget's settings. Returns false if it already has some.

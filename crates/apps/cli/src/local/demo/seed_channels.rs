@@ -1,17 +1,22 @@
 //! The demo's simulated channels, customer profiles, playbooks and past incident.
 
+use std::time::Duration;
+
 use anyhow::Context as _;
 use channels::v1::{ChannelSettings, SetChannelRequest};
 use client::Client;
+use client::api::ErrorReason;
 use customers::v1::{CreateCustomerRequest, CustomerDetails, Identity};
 use futures::future::{join4, try_join, try_join_all};
 use incidents::v1::{IncidentDetails, IncidentKind, IncidentScope, Playbook, Severity};
+use tokio::time::{Instant, sleep};
 
 use super::{MAIL_ACCOUNT, MESSENGER_ACCOUNT, VISITOR_ACCOUNT};
 
 /// A number from the range that is reserved for fiction.
 const HOTLINE: &str = "+1 202 555 0142";
 const REPLY_WINDOW_MS: u64 = 48 * 3_600_000;
+const REPLICATION_WAIT: Duration = Duration::from_secs(2);
 
 struct Profile {
     name: &'static str,
@@ -105,6 +110,12 @@ async fn connect_accounts(admin: &Client) -> anyhow::Result<()> {
         connect(MAIL_ACCOUNT, "mailbox", mailbox),
     )
     .await?;
+    offer_callbacks(admin).await
+}
+
+/// Lets visitors ask for a call or leave a message. A node refuses this until its own replica has
+/// the mailbox's adapter.
+async fn offer_callbacks(admin: &Client) -> anyhow::Result<()> {
     let offer = callbacks::v1::SetCallbackSettingsRequest {
         account: VISITOR_ACCOUNT.to_owned(),
         settings: Some(callbacks::v1::CallbackSettings {
@@ -113,8 +124,17 @@ async fn connect_accounts(admin: &Client) -> anyhow::Result<()> {
         }),
         ..Default::default()
     };
-    admin.call(offer).await?;
-    Ok(())
+    let deadline = Instant::now() + REPLICATION_WAIT;
+    loop {
+        match admin.call(offer.clone()).await {
+            Err(error)
+                if error.reason == ErrorReason::FieldInvalid && Instant::now() < deadline =>
+            {
+                sleep(Duration::from_millis(20)).await;
+            }
+            result => return Ok(result.map(drop)?),
+        }
+    }
 }
 
 impl Profile {
@@ -151,7 +171,8 @@ async fn store_playbooks(admin: &Client) -> anyhow::Result<()> {
     };
     let peak = Playbook {
         name: "sales-peak".to_owned(),
-        description: "Pauses the leisure queue to free its agents, and offers callbacks.".to_owned(),
+        description: "Pauses the leisure queue to free its agents, and offers callbacks."
+            .to_owned(),
         pause_queues: vec!["leisure-en".to_owned()],
         offer_callbacks: true,
         ..Default::default()
