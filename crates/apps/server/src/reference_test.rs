@@ -20,6 +20,8 @@ static SCHEMAS: &[&Schema] = &[
     &attachments::v1::SCHEMA,
     &customers::v1::SCHEMA,
     &widget::v1::SCHEMA,
+    &channels::v1::SCHEMA,
+    &channel_simulator::v1::SCHEMA,
     &hotline::v1::SCHEMA,
     &callbacks::v1::SCHEMA,
     &web_console::v1::SCHEMA,
