@@ -35,6 +35,14 @@ export function MessageText({ text, lang = "", decorate = (part) => part }) {
   return html`<span class="message-text" dir="auto" lang=${languageOf(text, lang)}>${parts}</span>`;
 }
 
+/** Separates the `> ` lines at the end of a mail from its new part, unless it has no other lines. @param {string} text */
+export function splitQuote(text) {
+  const lines = text.trimEnd().split("\n");
+  const start = lines.findLastIndex((line) => !/^>( |$)/.test(line)) + 1;
+  if (start === 0 || start === lines.length) return { own: text, quote: "" };
+  return { own: lines.slice(0, start).join("\n").trimEnd(), quote: lines.slice(start).map((line) => line.slice(2)).join("\n") };
+}
+
 /** A person's initials on a color that depends on the name. @param {{name: string, size?: "" | "s" | "m" | "l", children?: import("../lib/preact.js").Children}} props */
 export function Avatar({ name, size = "", children }) {
   const letters = (name.match(/(?<![\p{L}\p{N}])\p{L}/gu) ?? ["?"]).slice(0, /^\p{Script=Han}/u.test(name) ? 1 : 2);

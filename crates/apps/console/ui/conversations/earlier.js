@@ -20,12 +20,12 @@ const openedAt = ({ openedWallMs }) => dateTime(openedWallMs, { year: "numeric" 
 
 /** @param {{conversation: api.ConversationSummary, onClose: () => void}} props */
 function EarlierDialog({ conversation, onClose }) {
-  const { conversationId, queue, agent, language } = conversation;
+  const { conversationId, queue, agent } = conversation;
   const query = useTranscript(conversationId);
   const description = [conversationId, queue, agent].filter(Boolean).join(" · ");
   return html`<${Dialog} wide title=${t("conversationOf", { date: openedAt(conversation) })} description=${description} onClose=${onClose}>
     <div class="earlier-transcript">
-      ${whenLoaded(query, ({ items, notes }) => html`<${Transcript} items=${items} notes=${notes} lang=${language} />`)}
+      ${whenLoaded(query, ({ items, notes }) => html`<${Transcript} conversation=${conversation} items=${items} notes=${notes} />`)}
     </div>
   <//>`;
 }

@@ -8,13 +8,14 @@ import { Empty } from "../components/states.js";
 import { connection } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, useEffect, useState } from "../lib/preact.js";
+import { CallbackList } from "./callbacks.js";
 import { FilterChips, FilterDialog } from "./filters.js";
 import { List } from "./list.js";
 import { readFilters } from "./listing.js";
 import { t } from "./messages.js";
 import { ObservedConversation } from "./observed.js";
 
-const VIEWS = /** @type {const} */ (["waiting", "active", "ended"]);
+const VIEWS = /** @type {const} */ (["waiting", "active", "callbacks", "ended"]);
 
 /** @param {SubmitEvent & {currentTarget: HTMLFormElement}} event */
 function jump(event) {
@@ -27,6 +28,7 @@ function jump(event) {
 export function Screen() {
   const { segments: [, selected], query } = route.value;
   const filters = readFilters(query);
+  const showsCallbacks = query.get("view") === "callbacks";
   const [isFiltering, setFiltering] = useState(false);
   const directory = useQuery((signal) => connection.call("DeskService/GetDirectory", {}, { signal }), []).data;
   const nameOf = (/** @type {string} */ id) => directory?.colleagues.find(({ agent }) => agent === id)?.displayName || id;
@@ -36,15 +38,19 @@ export function Screen() {
     <div class="finder">
       <header class="bar">
         <h1 class="grow">${t("conversations")}</h1>
-        <button type="button" class="btn ghost" onClick=${() => setFiltering(true)}>${icon("list-filter")}${t("filters")}</button>
+        <button type="button" class="btn ghost" hidden=${showsCallbacks} onClick=${() => setFiltering(true)}>
+          ${icon("list-filter")}${t("filters")}
+        </button>
       </header>
       <form role="search" onSubmit=${jump}>
         <label class="input">${icon("search", "s")}<input name="id" autocomplete="off" aria-label=${t("jump")} placeholder=${t("jump")} /></label>
       </form>
-      <${Tabs} label=${t("conversations")} tabs=${VIEWS.map((id) => ({ id, label: t(id) }))} selected=${filters.view}
-        onSelect=${(/** @type {string} */ view) => setQuery({ view })} />
-      <${FilterChips} filters=${filters} nameOf=${nameOf} />
-      <${List} key=${JSON.stringify(filters)} filters=${filters} selected=${selected} nameOf=${nameOf} />
+      <${Tabs} label=${t("conversations")} tabs=${VIEWS.map((id) => ({ id, label: t(id) }))}
+        selected=${showsCallbacks ? "callbacks" : filters.view} onSelect=${(/** @type {string} */ view) => setQuery({ view })} />
+      ${showsCallbacks
+        ? html`<${CallbackList} selected=${selected} />`
+        : html`<${FilterChips} filters=${filters} nameOf=${nameOf} />
+            <${List} key=${JSON.stringify(filters)} filters=${filters} selected=${selected} nameOf=${nameOf} />`}
     </div>
     ${selected && html`<a class="back row link" href="/conversations${location.search}">${icon("arrow-left")}${t("conversations")}</a>`}
     ${selected

@@ -3,6 +3,7 @@
 import { icon } from "../components/icon.js";
 import { Empty, ErrorBanner, PartialBanner, whenLoaded } from "../components/states.js";
 import { Avatar, plain } from "../components/text.js";
+import { channelMark, channelName } from "../desk/channels.js";
 import { connection } from "../lib/connection.js";
 import { dateTime, duration, stopwatch } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
@@ -26,17 +27,17 @@ function timeText(conversation) {
 
 /** @param {{conversation: api.ConversationSummary, isSelected: boolean, hasLeft: boolean, nameOf: Props["nameOf"]}} props */
 function Row({ conversation, isSelected, hasLeft, nameOf }) {
-  const { conversationId, agent, queue, site, language, position, score } = conversation;
+  const { conversationId, account, agent, queue, site, language, position, score } = conversation;
   const name = customerName(conversation);
   const holder = agent ? plain(nameOf(agent)) : position > 0 ? t("positionInQueue", { position }) : t("noAgent");
   return html`<li><a class="entry" href="/conversations/${conversationId}${location.search}" aria-current=${isSelected ? "true" : undefined}>
-    <${Avatar} name=${name} size="m" />
+    <${Avatar} name=${name} size="m">${channelMark(account)}<//>
     <div>
       <p class="row"><b class="clip">${plain(name)}</b><time class="end muted xs">${timeText(conversation)}</time></p>
       <p class="row"><span class="clip grow soft">${holder}</span><${Score} score=${score} /></p>
       <p class="row">
         ${language && html`<span class="badge outline">${plain(language.split("-")[0]?.slice(0, 3).toUpperCase() ?? "")}</span>`}
-        <span class="clip grow muted xs">${plain(queue)} · ${plain(connection.siteName(site))}</span>
+        <span class="clip grow muted xs">${plain([channelName(account), queue, connection.siteName(site)].filter(Boolean).join(" · "))}</span>
         ${hasLeft ? html`<span class="badge outline">${t("leftView")}</span>` : html`<${StateBadge} conversation=${conversation} />`}
       </p>
     </div>

@@ -85,7 +85,7 @@ export async function loadListing(filters, limit, signal) {
 
 /**
  * Updates the rows without moving any: those that left the view stay, and new ones go to the end.
- * @param {api.ConversationSummary[]} shown @param {api.ConversationSummary[]} latest
+ * @template {{conversationId: string}} Row @param {Row[]} shown @param {Row[]} latest
  */
 export function holdStill(shown, latest) {
   return [...new Map([...shown, ...latest].map((row) => [row.conversationId, row])).values()];

@@ -5,6 +5,8 @@ import { hasRole } from "../app/session.js";
 import { Empty, ErrorBanner, errorText, whenLoaded } from "../components/states.js";
 import { plain } from "../components/text.js";
 import { Transcript } from "../components/transcript.js";
+import { CallbackCard } from "../desk/callback.js";
+import { ChannelWarning, ReplyLimits, currentChannel, useDelivery } from "../desk/delivery.js";
 import { inbox } from "../desk/inbox.js";
 import { connection } from "../lib/connection.js";
 import { duration } from "../lib/format.js";
@@ -15,15 +17,15 @@ import { Details } from "./details.js";
 import { Invitation } from "./invitation.js";
 import { t } from "./messages.js";
 import { useTranscript } from "./reader.js";
-import { StateBadge, agentName, customerName, hasEnded } from "./summary.js";
+import { StateBadge, agentName, customerName, hasEnded, isLive } from "./summary.js";
 
 /** @typedef {{reading: import("./reader.js").Reading, onChange: () => void}} Props */
 
-/** @param {Props} props */
-function Header({ reading: { conversation, items }, onChange }) {
+/** @param {Props & {delivery?: channels.GetDeliveryResponse}} props */
+function Header({ reading: { conversation, items }, delivery, onChange }) {
   const { agent, queue, site, ageMs } = conversation;
   const age = t(hasEnded(conversation) ? "lasted" : "openFor", { duration: duration(ageMs) });
-  const facts = [agent && agentName(agent, items), queue, connection.siteName(site), age].filter(Boolean);
+  const facts = [currentChannel(conversation, delivery), agent && agentName(agent, items), queue, connection.siteName(site), age].filter(Boolean);
   return html`<header class="bar">
     <div class="grow">
       <div class="row"><h2 class="clip">${plain(customerName(conversation))}</h2><${StateBadge} conversation=${conversation} /></div>
@@ -36,15 +38,22 @@ function Header({ reading: { conversation, items }, onChange }) {
 /** @param {Props & {error?: import("../lib/connect.js").ApiError}} props */
 function Panes({ reading, error, onChange }) {
   const { conversation, items, notes } = reading;
-  const { conversationId, language } = conversation;
-  const transcript = useMemo(() => html`<${Transcript} items=${items} notes=${notes} lang=${language} />`, [items, notes, language]);
+  const { conversationId, language, asynchronous } = conversation;
+  const query = useDelivery(conversation, items);
+  const delivery = query.data;
+  const transcript = useMemo(
+    () => html`<${Transcript} conversation=${conversation} items=${items} notes=${notes} delivery=${delivery} />`,
+    [items, notes, language, asynchronous, delivery],
+  );
   // An agent's access ends with the consultation.
   const leave = () => hasRole("ROLE_SUPERVISOR") || navigate(`/${route.peek().segments[0]}${location.search}`);
   return html`<section class="observed-thread" aria-label=${t("conversation")}>
-      <${Header} reading=${reading} onChange=${onChange} />
+      <${Header} reading=${reading} delivery=${delivery} onChange=${onChange} />
       <${ErrorBanner} error=${error} />
       <${Invitation} conversationId=${conversationId} onLeave=${leave} />
+      <${CallbackCard} conversation=${conversation} />
       ${transcript}
+      ${isLive(conversation) && html`<${ChannelWarning} query=${query} items=${items} /><${ReplyLimits} delivery=${delivery} />`}
       <${Composer} conversation=${conversation} onSent=${onChange} />
     </section>
     <${Details} conversation=${conversation} />`;

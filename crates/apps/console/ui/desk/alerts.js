@@ -6,7 +6,7 @@ import { toast } from "../components/toast.js";
 import { stripBidiControls } from "../lib/i18n.js";
 import { statusLabel } from "./catalog.js";
 import { t } from "./messages.js";
-import { customerName, excerpt, removalText, stageOf } from "./work.js";
+import { customerName, excerpt, gist, removalText, stageOf } from "./work.js";
 
 /** @typedef {import("./work.js").Work} Work */
 
@@ -76,7 +76,7 @@ export function alertOffer({ conversation }) {
 /** @param {Work} work @param {api.TranscriptItem} item */
 export function alertMessage(work, item) {
   if (openId() !== work.id || !document.hasFocus()) play("message");
-  notify(nameOf(work), item.message?.text ?? "", `/desk/${work.id}`);
+  notify(nameOf(work), gist(item.message), `/desk/${work.id}`);
 }
 
 /** @param {desk.InboxItem} item */

@@ -5,12 +5,15 @@ import { isSendKey } from "../lib/hooks.js";
 import { html, useId, useLayoutEffect, useRef, useState } from "../lib/preact.js";
 import { focusRequest } from "./actions.js";
 import { VARIABLE, triggerAt } from "./completion.js";
+import { ReplyLimits } from "./delivery.js";
+import { AttachButton, DraftFiles, useDroppedFiles } from "./draft-files.js";
 import { t } from "./messages.js";
 import { enqueue, refusals, setRefusal } from "./outbox.js";
-import { saved, setDraft } from "./saved.js";
+import { draftFiles, saved, setDraft, setDraftFiles } from "./saved.js";
 import { indicate } from "./session.js";
 import { useShortcuts } from "./shortcuts.js";
 import { Suggestions, useSuggestions } from "./suggestions.js";
+import { attach, dismissProblems, problemsOf, uploadsOf } from "./uploads.js";
 import { stageOf } from "./work.js";
 
 /** @typedef {import("./outbox.js").Mode} Mode */
@@ -32,8 +35,8 @@ function useTypingIndicator(id) {
   return report;
 }
 
-/** @param {{work: import("./work.js").Work}} props */
-export function Composer({ work }) {
+/** @param {{work: import("./work.js").Work, delivery?: channels.GetDeliveryResponse}} props */
+export function Composer({ work, delivery }) {
   const { id } = work;
   const refusal = refusals.value[id];
   const [mode, setMode] = useState(/** @type {Mode} */ (refusal?.mode ?? (saved(id, "note") && !saved(id, "reply") ? "note" : "reply")));
@@ -44,6 +47,18 @@ export function Composer({ work }) {
   const [text, isNote] = [saved(id, mode), mode === "note"];
   const active = Math.min(highlighted, (suggestions?.length ?? 0) - 1);
 
+  /** A file that is added to a note must not reach the customer with the next reply. @param {File[]} files */
+  const addFiles = (files) => (isNote ? setRefusal(id, { mode, text: t("noFilesInNotes") }) : attach(id, files));
+  const isDragging = useDroppedFiles(addFiles);
+
+  /** @param {ClipboardEvent} event */
+  function onPaste(event) {
+    const data = event.clipboardData;
+    // Office programs copy text together with a picture of it.
+    if (!data?.files.length || (data.types.includes("text/html") && data.getData("text/plain"))) return;
+    event.preventDefault();
+    addFiles([...data.files]);
+  }
   /** @param {Mode} next */
   function switchTo(next) {
     setMode(next);
@@ -85,14 +100,17 @@ export function Composer({ work }) {
     selectVariable();
   }
   function send() {
-    const draft = saved(id, mode).trim();
+    const [draft, files] = [saved(id, mode).trim(), isNote ? [] : draftFiles(id)];
     field.current?.focus();
-    if (!draft) return;
+    if (!isNote && uploadsOf(id).length > 0) return setRefusal(id, { mode, text: t("stillUploading") });
+    if (!draft && files.length === 0) return;
     const variable = !isNote && selectVariable();
     if (variable) return setRefusal(id, { mode, text: t("fillVariable", { variable }) });
     setRefusal(id);
-    enqueue(work, mode, draft, saved(id, `${mode}Id`) || undefined);
+    enqueue(work, mode, draft, saved(id, `${mode}Id`) || undefined, files);
     setDraft(id, mode, "");
+    if (files.length > 0) setDraftFiles(id, []);
+    if (!isNote) dismissProblems(problemsOf(id));
     setTrigger(undefined);
     reportTyping(false);
   }
@@ -125,12 +143,17 @@ export function Composer({ work }) {
         <button type="button" aria-pressed=${isNote} onClick=${() => switchTo("note")}>${icon("lock", "xs")}${t("note")}</button>
       </div>
       ${isNote && html`<span class="clip xs toned warn medium">${t("noteHint")}</span>`}
+      ${!isNote && html`<${ReplyLimits} delivery=${delivery} />`}
     </div>
     ${refusal && html`<div class="banner bad" role="alert">${icon("circle-alert")}<p class="grow wrap">${refusal.text}</p></div>`}
     <textarea ref=${field} dir="auto" value=${text} aria-label=${t(mode)} placeholder=${t(placeholder)} aria-autocomplete="list"
       aria-controls=${active >= 0 ? listId : undefined} aria-activedescendant=${active >= 0 ? `${listId}-${active}` : undefined}
-      onInput=${onInput} onKeyDown=${onKeyDown} onClick=${() => setTrigger(undefined)} onBlur=${() => setTrigger(undefined)} />
+      onInput=${onInput} onKeyDown=${onKeyDown} onPaste=${onPaste} onClick=${() => setTrigger(undefined)}
+      onBlur=${() => setTrigger(undefined)} />
+    ${!isNote && html`<${DraftFiles} id=${id} onRemoved=${() => field.current?.focus()} />`}
+    ${!isNote && isDragging && html`<p class="drop-hint">${icon("paperclip")}${t("dropFiles")}</p>`}
     <div class="row tight">
+      ${!isNote && html`<${AttachButton} onFiles=${(/** @type {File[]} */ files) => (addFiles(files), field.current?.focus())} />`}
       ${signButton("/", t("cannedReplies"))}${isNote && signButton("@", t("mentionColleague"))}
       <button type="button" class="btn primary end" onClick=${send}>${t(isNote ? "addNote" : "send")}${icon("send-horizontal")}</button>
     </div>

@@ -10,13 +10,14 @@ import { useTick } from "../lib/hooks.js";
 import { html, useRef } from "../lib/preact.js";
 import { focusRequest } from "./actions.js";
 import { openId } from "./alerts.js";
+import { channelMark, channelName } from "./channels.js";
 import { inbox, inboxProblem, itemKey, needsAttention } from "./inbox.js";
 import { t } from "./messages.js";
 import { languageBadge } from "./offer.js";
-import { saved } from "./saved.js";
+import { draftFiles, saved } from "./saved.js";
 import { sessionError } from "./session.js";
 import { conversations, findWork, missingCells, unreadCount } from "./store.js";
-import { STAGES, byRisk, customerName, excerpt, shownStage, waitingSinceMs } from "./work.js";
+import { STAGES, byRisk, customerName, excerpt, gist, shownStage, waitingSinceMs } from "./work.js";
 
 /** @typedef {import("./work.js").Work} Work */
 
@@ -64,9 +65,9 @@ function stateBadge(work) {
 /** @param {Work} work @param {api.Message | undefined} last */
 function preview({ id, isTyping }, last) {
   if (isTyping) return t("typing");
-  const draft = id !== openId() && (saved(id, "reply") || saved(id, "note"));
+  const draft = id !== openId() && (saved(id, "reply") || draftFiles(id)[0]?.name || saved(id, "note"));
   if (draft) return t("draft", { text: excerpt(draft) });
-  const text = excerpt(last?.text ?? "");
+  const text = excerpt(gist(last));
   return last?.author?.kind === "KIND_AGENT" && last.author.name === me().agent ? t("you", { text }) : plain(text);
 }
 
@@ -76,14 +77,17 @@ function workRow(work) {
   const [name, unread, last] = [customerName(summary), unreadCount(work), work.items.findLast((item) => item.message)];
   return html`<a key=${id} class="item" href="/desk/${id}" aria-current=${id === openId() ? "true" : undefined}
     onClick=${() => (focusRequest.value = { id })}>
-    <${Avatar} name=${name} size="m" />
+    <${Avatar} name=${name} size="m">${channelMark(summary.account)}<//>
     <div>
       <p class="row"><b class="clip">${plain(name)}</b>${age(last?.wallMs ?? summary.openedWallMs)}</p>
       <p class="row">
         <span class="clip grow ${unread ? "medium" : "muted"}">${preview(work, last?.message)}</span>
         ${unread > 0 && html`<span class="count">${unread}<span class="sr"> ${t("unread")}</span></span>`}
       </p>
-      <p class="row">${languageBadge(summary.language)}<span class="muted xs grow clip">${summary.queue}</span>${stateBadge(work)}</p>
+      <p class="row">
+        ${languageBadge(summary.language)}
+        <span class="muted xs grow clip">${[channelName(summary.account), summary.queue].filter(Boolean).join(" · ")}</span>${stateBadge(work)}
+      </p>
     </div>
   </a>`;
 }

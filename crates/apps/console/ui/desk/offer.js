@@ -9,6 +9,7 @@ import { duration, stopwatch } from "../lib/format.js";
 import { useAction, useTick } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
 import { accept, decline } from "./actions.js";
+import { channelName } from "./channels.js";
 import { t } from "./messages.js";
 import { useShortcuts } from "./shortcuts.js";
 import { agent } from "./store.js";
@@ -44,6 +45,7 @@ export function OfferCard({ offer, isFirst }) {
   const { conversation } = offer;
   const name = customerName(conversation);
   const site = conversation?.site !== agent.value?.site && conversation?.site;
+  const facts = [channelName(conversation?.account), conversation?.queue, t("openFor", { time: stopwatch(conversation?.ageMs) })];
   const hasKey = isFirst && preferences.shortcuts.value;
   return html`<div class="offer" role="group" aria-label=${t("offerFrom", { name: excerpt(name) })}
     data-conversation=${conversation?.conversationId}>
@@ -54,7 +56,7 @@ export function OfferCard({ offer, isFirst }) {
           <b class="clip">${plain(name)}</b>${languageBadge(conversation?.language)}
           <span class="end xs toned accent medium num">${t("newOffer")}</span>
         </p>
-        <p class="muted sm clip">${conversation?.queue} · ${t("openFor", { time: stopwatch(conversation?.ageMs) })}</p>
+        <p class="muted sm clip">${facts.filter(Boolean).join(" · ")}</p>
       </div>
     </div>
     ${site && html`<p class="row sm soft">

@@ -10,10 +10,10 @@ import { toast } from "../components/toast.js";
 import { ApiError } from "../lib/connect.js";
 import { connection, newId } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
-import { html, useRef } from "../lib/preact.js";
+import { html, useRef, useState } from "../lib/preact.js";
 import { accept } from "./actions.js";
 import { t } from "./channel-messages.js";
-import { channelName, isOut, refreshAccounts } from "./channels.js";
+import { accounts, channelName, isOut, refreshAccounts } from "./channels.js";
 import { requireSession } from "./session.js";
 import { agent, findWork, offers, until } from "./store.js";
 
@@ -66,4 +66,13 @@ export function OutboundDialog({ account, address, displayName, onClose }) {
   }
   return html`<${Dialog} title=${t("newConversation")} description=${t("newConversationText")} submitLabel=${t("start")}
     disabled=${!me().agent || !query.data?.length} onSubmit=${submit} onClose=${onClose}>${whenLoaded(query, fields)}<//>`;
+}
+
+/** Opens the dialog. It is shown only if there is a channel to write on. */
+export function OutboundButton() {
+  const [isOpen, setOpen] = useState(false);
+  if (!me().agent || !accounts.value.some(({ adapter }) => adapter)) return null;
+  return html`<button type="button" class="btn square ghost" aria-label=${t("newConversation")} title=${t("newConversation")}
+      onClick=${() => setOpen(true)}>${icon("square-pen")}</button>
+    ${isOpen && html`<${OutboundDialog} onClose=${() => setOpen(false)} />`}`;
 }

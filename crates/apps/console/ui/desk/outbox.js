@@ -1,7 +1,7 @@
 // Replies and notes on their way to the cluster.
 //
 // Invariants: an entry is stored before it is sent and keeps its request ID, so neither a reload nor a failover loses
-// or doubles it. A conversation's entries are sent one at a time, in order. Refused text returns to the draft.
+// or doubles it. A conversation's entries are sent one at a time, in order. A refused entry returns to the draft.
 
 import { me } from "../app/session.js";
 import { errorText } from "../components/states.js";
@@ -13,7 +13,7 @@ import { load, save, storedKeys } from "../lib/storage.js";
 import { openId } from "./alerts.js";
 import { mentionedNames } from "./completion.js";
 import { t } from "./messages.js";
-import { saved, setDraft } from "./saved.js";
+import { draftFiles, saved, setDraft, setDraftFiles } from "./saved.js";
 import { act, session } from "./session.js";
 import { agent, findWork, missingCells, until } from "./store.js";
 import { excerpt, stageOf } from "./work.js";
@@ -27,6 +27,7 @@ import { excerpt, stageOf } from "./work.js";
  * @property {Int64} ownerEpoch
  * @property {Mode} mode
  * @property {string} text
+ * @property {api.Attachment[]} [files] They are already stored, so any site can accept the reply.
  * @property {number} sentMs Increases with each entry.
  * @property {number} after How many items, or notes, the conversation had when the entry was written.
  * @property {boolean} [isConfirmed] The cluster has stored it, but the stream may not have shown it yet.
@@ -57,7 +58,7 @@ function isInTranscript({ conversationId, mode, after, requestId, text }) {
 export function unsent(id) {
   const author = agent.value?.displayName || me().agent;
   const waiting = entries.value.filter((entry) => entry.conversationId === id && !isInTranscript(entry));
-  return waiting.map(({ requestId, text, mode }) => ({ requestId, text, author, isNote: mode === "note" }));
+  return waiting.map(({ requestId, text, files, mode }) => ({ requestId, text, files, author, isNote: mode === "note" }));
 }
 
 /**
@@ -68,11 +69,11 @@ export function setRefusal(id, refusal) {
   if (refusal !== refusals.value[id]) refusals.value = { ...refusals.value, [id]: refusal };
 }
 
-/** @param {Work} work @param {Mode} mode @param {string} text */
-export function enqueue({ id, summary, items, notes }, mode, text, requestId = newId()) {
+/** @param {Work} work @param {Mode} mode @param {string} text @param {api.Attachment[]} [files] */
+export function enqueue({ id, summary, items, notes }, mode, text, requestId = newId(), files = []) {
   const sentMs = Math.max(Date.now(), (entries.value.at(-1)?.sentMs ?? 0) + 1);
   const after = (mode === "reply" ? items : notes).length;
-  const entry = { requestId, conversationId: id, ownerEpoch: summary.ownerEpoch, mode, text, sentMs, after };
+  const entry = { requestId, conversationId: id, ownerEpoch: summary.ownerEpoch, mode, text, files, sentMs, after };
   save(prefix() + entry.requestId, entry);
   entries.value = [...entries.value, entry];
   void flush(id);
@@ -98,14 +99,14 @@ async function notifyMentioned({ requestId, conversationId, text }) {
 
 /** @param {Entry} entry */
 async function deliver(entry) {
-  const { requestId, conversationId, ownerEpoch, text, sentMs } = entry;
+  const { requestId, conversationId, ownerEpoch, text, sentMs, files: attachments } = entry;
   if (entry.isInherited && entry.mode === "reply" && Date.now() - sentMs > INHERITED_AGE_MAX_MS) {
     // The snapshot shows whether it arrived after all.
     if ((await until(() => missingCells.value)) && isInTranscript(entry)) return;
     throw new ApiError({ message: t("tooOld") });
   }
   const request = { requestId, conversationId, ownerEpoch, text };
-  if (entry.mode === "reply") return void (await act("AgentService/Reply", { ...request, sentMs }, { patienceMs: Infinity }));
+  if (entry.mode === "reply") return void (await act("AgentService/Reply", { ...request, sentMs, attachments }, { patienceMs: Infinity }));
   await act("AgentService/AddNote", request, { patienceMs: Infinity });
   await notifyMentioned(entry).catch((error) => toast(t("mentionFailed", { reason: errorText(error) }), "bad"));
 }
@@ -117,7 +118,8 @@ async function deliver(entry) {
 function giveBack({ conversationId: id, mode }, error) {
   const returned = unconfirmed(id).filter((entry) => entry.mode === mode);
   for (const entry of returned) save(prefix() + entry.requestId, undefined);
-  const texts = returned.filter((entry) => !isInTranscript(entry)).map((entry) => entry.text);
+  const missing = returned.filter((entry) => !isInTranscript(entry));
+  const [texts, files] = [missing.map((entry) => entry.text), missing.flatMap((entry) => entry.files ?? [])];
   const work = findWork(id);
   const isHeld = error.reason === "WRONG_STATE" && work && stageOf(work) === "onHold";
   const text = t("notSent", { reason: isHeld ? t("resumeFirst") : errorText(error) });
@@ -125,8 +127,9 @@ function giveBack({ conversationId: id, mode }, error) {
     entries.value = entries.value.filter((entry) => !returned.includes(entry));
     if (texts.length === 0) return;
     setDraft(id, mode, [...texts, saved(id, mode)].filter(Boolean).join("\n"));
+    if (files.length > 0) setDraftFiles(id, [...files, ...draftFiles(id)]);
     setRefusal(id, { mode, text });
-    if (!work || openId() !== id) toast(`${text} “${excerpt(texts.join(" "), 200)}”`, "bad");
+    if (!work || openId() !== id) toast(`${text} “${excerpt([...texts, ...files.map(({ name }) => name)].join(" ").trim(), 200)}”`, "bad");
   });
 }
 

@@ -15,6 +15,8 @@ import { load, save, storedKeys } from "../lib/storage.js";
 const DEFAULTS = {
   reply: "",
   note: "",
+  /** The uploaded files of the reply. */
+  files: /** @type {api.Attachment[] | null} */ (null),
   /** The drafts' request IDs, so that two tabs that send the same draft create one message. */
   replyId: "",
   noteId: "",
@@ -71,6 +73,18 @@ export function setDraft(id, mode, text) {
   setSaved(id, mode, text);
 }
 
+/** Returns the files of the reply's draft. @param {string} id */
+export function draftFiles(id) {
+  return saved(id, "files") ?? [];
+}
+
+/** Changes the files of the reply's draft, which gives it a new request ID. @param {string} id @param {api.Attachment[]} files */
+export function setDraftFiles(id, files) {
+  const distinct = [...new Map(files.map((file) => [file.id, file])).values()];
+  setSaved(id, "replyId", newId());
+  setSaved(id, "files", distinct.length > 0 ? distinct : null);
+}
+
 /** Returns the conversations that were kept for their unfinished work. */
 export function keptConversations() {
   const ids = storedKeys(prefix()).filter((key) => key.endsWith("/kept")).map((key) => key.slice(prefix().length, -"/kept".length));
@@ -79,7 +93,7 @@ export function keptConversations() {
 
 /** Returns true if the agent has entered something that the cluster does not have, or owes an outcome. @param {string} id */
 export function hasDraft(id) {
-  if (saved(id, "needsOutcome")) return true;
+  if (saved(id, "needsOutcome") || saved(id, "files")) return true;
   return /** @type {const} */ (["reply", "note", "disposition", "summary"]).some((name) => saved(id, name).trim());
 }
 

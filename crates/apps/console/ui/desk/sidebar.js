@@ -10,6 +10,7 @@ import { inboxCount } from "./inbox.js";
 import { ConversationList, InboxList, isListInUse } from "./list.js";
 import { t } from "./messages.js";
 import { OfferCard } from "./offer.js";
+import { OutboundButton } from "./outbound.js";
 import { ShortcutsDialog, useShortcuts } from "./shortcuts.js";
 import { StatusMenu, StatusNotices } from "./status.js";
 import { agent, conversations, offers } from "./store.js";
@@ -61,7 +62,9 @@ export function Sidebar() {
         onClick=${() => setShowsShortcuts(true)}>${icon("keyboard")}</button>
       <${StatusMenu} />
     </div>
-    <${Tabs} label=${t("conversations")} tabs=${tabs} selected=${tab} onSelect=${setTab} />
+    <div class="views">
+      <${Tabs} label=${t("conversations")} tabs=${tabs} selected=${tab} onSelect=${setTab} /><${OutboundButton} />
+    </div>
     <${StatusNotices} />
     <${Offers} />
     <div class="scroll" role="tabpanel" aria-label=${t(tab === "mine" ? "mine" : "mentions")}>

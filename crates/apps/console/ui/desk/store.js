@@ -106,7 +106,7 @@ function onNote({ conversationId: id, note }) {
 function onIndicator({ conversationId: id, indicator }) {
   if (indicator?.author?.kind !== "KIND_CUSTOMER") return;
   if (Number(indicator.readSequence) > saved(id, "customerRead")) setSaved(id, "customerRead", Number(indicator.readSequence));
-  update(id, () => ({ isTyping: indicator.typing }));
+  update(id, ({ summary }) => ({ isTyping: indicator.typing && !summary.asynchronous }));
   clearTimeout(typingTimers.get(id));
   typingTimers.set(id, setTimeout(() => (typingTimers.delete(id), update(id, () => ({ isTyping: false }))), TYPING_MS));
 }

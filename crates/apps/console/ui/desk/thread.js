@@ -12,8 +12,11 @@ import { duration } from "../lib/format.js";
 import { useAction, useTick } from "../lib/hooks.js";
 import { html, signal, useEffect, useMemo, useState } from "../lib/preact.js";
 import { resolve, toggleHold } from "./actions.js";
+import { CallbackCard } from "./callback.js";
+import { ChannelDialog, channelActions } from "./channel-dialogs.js";
 import { Composer } from "./composer.js";
 import { ConsultDialog, Consultations } from "./consult.js";
+import { ChannelWarning, currentChannel, useDelivery } from "./delivery.js";
 import { t } from "./messages.js";
 import { unsent } from "./outbox.js";
 import { saved, setSaved } from "./saved.js";
@@ -39,8 +42,8 @@ function useReadReceipts({ id, items }) {
   }, [newest, isVisible]);
 }
 
-/** @param {{work: Work}} props */
-function Title({ work }) {
+/** @param {{work: Work, channel: string}} props */
+function Title({ work, channel }) {
   useTick();
   const [{ summary }, stage] = [work, shownStage(work)];
   const isOpen = stage === "active" || stage === "onHold";
@@ -50,7 +53,7 @@ function Title({ work }) {
       <h2 class="clip">${plain(customerName(summary))}</h2>
       ${stage !== "active" && html`<span class="badge">${t(stage)}</span>`}
     </div>
-    <p class="muted sm clip">${[summary.queue, connection.siteName(summary.site), openFor].filter(Boolean).join(" · ")}</p>
+    <p class="muted sm clip">${[channel, summary.queue, connection.siteName(summary.site), openFor].filter(Boolean).join(" · ")}</p>
   </div>`;
 }
 
@@ -61,8 +64,8 @@ function ResolveDialog({ work, onClose }) {
   <//>`;
 }
 
-/** @param {{work: Work, onConsulted: () => void}} props */
-function Actions({ work, onConsulted }) {
+/** @param {{work: Work, onConsulted: () => void, channelItems: import("../components/menu.js").MenuItem[]}} props */
+function Actions({ work, onConsulted, channelItems }) {
   const [dialog, setDialog] = useState("");
   const action = useAction();
   const run = (/** @type {() => Promise<unknown>} */ step) => () => action.run(() => step().catch(toastError));
@@ -73,6 +76,7 @@ function Actions({ work, onConsulted }) {
     onClick=${onClick}>${icon(name)}<span class="label">${label}</span></button>`;
   const more = [
     { label: t("consult"), icon: "users", onSelect: () => setDialog("consult") },
+    ...channelItems,
     { label: t("resolveWithWrapUp"), icon: "pencil", onSelect: run(() => resolve(work, true)) },
   ];
   const shared = { work, onConsulted, onClose: () => setDialog("") };
@@ -98,7 +102,13 @@ export function Thread({ work }) {
   const [consultations, setConsultations] = useState(0);
   // A narrow window has no room for the details next to the conversation, so a button shows them.
   const [showsDetails, setShowsDetails] = useState(false);
+  const [channelDialog, setChannelDialog] = useState("");
   useReadReceipts(work);
+  const query = useDelivery(summary, items);
+  const delivery = query.data;
+  const { menu, remedies } = channelActions(summary, delivery, setChannelDialog);
+  // Until the route is known, it is not known whether a stored reply has left.
+  const readSequence = summary.asynchronous && !delivery ? undefined : saved(id, "customerRead");
   const stage = shownStage(work);
   const isOpen = stage === "active" || stage === "onHold";
   // After a transfer, the summary still names this agent, who may no longer change the tags.
@@ -107,16 +117,20 @@ export function Thread({ work }) {
   const hasOutcome = saved(id, "disposition") || saved(id, "summary");
   return html`<section class="thread" aria-label=${t("conversation")}>
       <div class="bar">
-        <${Title} work=${work} />
-        ${isOpen && html`<${Actions} work=${work} onConsulted=${() => setConsultations(consultations + 1)} />`}
+        <${Title} work=${work} channel=${currentChannel(summary, delivery)} />
+        ${isOpen && html`<${Actions} work=${work} channelItems=${menu} onConsulted=${() => setConsultations(consultations + 1)} />`}
         <button type="button" class="btn square ghost toggle-details" aria-label=${t("details")} aria-expanded=${showsDetails}
           onClick=${() => setShowsDetails(!showsDetails)}>${icon("panel-right")}</button>
       </div>
       ${isOpen && timerWarning(work)}
       ${isOpen && html`<${Consultations} work=${work} started=${consultations} />`}
-      <${Transcript} items=${items} notes=${notes} lang=${summary.language} unsent=${unsent(id)} readSequence=${saved(id, "customerRead")}
-        typing=${work.isTyping ? excerpt(customerName(summary)) : undefined} />
-      <${isOpen ? Composer : stage === "wrapUp" || hasOutcome ? WrapUp : Removed} work=${work} />
+      <${CallbackCard} conversation=${summary} />
+      <${Transcript} conversation=${summary} items=${items} notes=${notes} unsent=${unsent(id)} readSequence=${readSequence}
+        delivery=${delivery} typing=${work.isTyping ? excerpt(customerName(summary)) : undefined} />
+      ${isOpen && html`<${ChannelWarning} query=${query} items=${items} remedies=${remedies} />`}
+      <${isOpen ? Composer : stage === "wrapUp" || hasOutcome ? WrapUp : Removed} work=${work} delivery=${delivery} />
+      ${isOpen && html`<${ChannelDialog} name=${channelDialog} id=${id} delivery=${delivery}
+        onClose=${() => (setChannelDialog(""), query.reload())} />`}
     </section>
     <div class="details-pane ${showsDetails ? "shown" : ""}">${details}</div>`;
 }

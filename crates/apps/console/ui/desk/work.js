@@ -1,6 +1,7 @@
 // A conversation on the agent's desk, and what can be derived from it.
 
 import { staffName } from "../components/staff-names.js";
+import { splitQuote } from "../components/text.js";
 import { t } from "./messages.js";
 import { saved } from "./saved.js";
 
@@ -39,6 +40,11 @@ export function customerName(conversation) {
 /** @param {api.TranscriptItem} item */
 export function isFromCustomer(item) {
   return item.message?.author?.kind === "KIND_CUSTOMER";
+}
+
+/** Returns the new part of a message's text, or the names of its files. @param {api.Message | undefined} message */
+export function gist(message) {
+  return splitQuote(message?.text ?? "").own || (message?.attachments.map(({ name }) => name).join(", ") ?? "");
 }
 
 /** Returns the customer's messages after the last reply from a person. @param {Work} work */

@@ -9,7 +9,7 @@ import { dismiss, finishWrapUp, focusRequest } from "./actions.js";
 import { choiceLabel, settings } from "./catalog.js";
 import { t } from "./messages.js";
 import { refusals } from "./outbox.js";
-import { saved, setSaved } from "./saved.js";
+import { draftFiles, saved, setSaved } from "./saved.js";
 import { hasEnded, removalText, stageOf } from "./work.js";
 
 /** @typedef {import("./work.js").Work} Work */
@@ -19,7 +19,7 @@ const SUMMARY_CHARACTERS_MAX = 1_300;
 
 /** Shows the drafts, so that the agent can still copy them. @param {{id: string}} props */
 function Leftovers({ id }) {
-  const text = [saved(id, "reply"), saved(id, "note")].filter((draft) => draft.trim()).join("\n");
+  const text = [saved(id, "reply"), ...draftFiles(id).map(({ name }) => name), saved(id, "note")].filter((draft) => draft.trim()).join("\n");
   if (!text) return null;
   return html`<${Field} as="textarea" rows="2" readonly dir="auto" label=${t("unsentDraft")}
     value=${text} error=${refusals.value[id]?.text} />`;

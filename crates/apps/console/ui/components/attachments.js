@@ -1,0 +1,76 @@
+// The files of a message in the transcript: previews of images, and buttons that download other files.
+
+import { fetchAttachment, fileSize, isImage, saveAttachment } from "../lib/attachments.js";
+import { useAction } from "../lib/hooks.js";
+import { stripBidiControls } from "../lib/i18n.js";
+import { html, useEffect, useRef, useState } from "../lib/preact.js";
+import { Dialog } from "./dialog.js";
+import { icon } from "./icon.js";
+import { plain } from "./text.js";
+import { toastError } from "./toast.js";
+import { t } from "./transcript-messages.js";
+
+/** @typedef {{conversationId: string, file: api.Attachment}} Props */
+/** `expired` means that the file was deleted, and `broken` that there is no preview. @typedef {"expired" | "broken"} Problem */
+
+/** Loads an image once the element is in view. @param {Props} props @param {{current: HTMLElement | null}} element */
+function usePreview({ conversationId, file }, element) {
+  const [preview, setPreview] = useState(/** @type {{url?: string, problem?: Problem}} */ ({}));
+  useEffect(() => {
+    const controller = new AbortController();
+    const observer = new IntersectionObserver((entries) => {
+      if (!entries.some(({ isIntersecting }) => isIntersecting)) return;
+      observer.disconnect();
+      fetchAttachment(conversationId, file.id, controller.signal).then(
+        // The type in a message is the sender's claim. The response has the detected one.
+        (content) => setPreview(isImage({ contentType: content.type }) ? { url: URL.createObjectURL(content) } : { problem: "broken" }),
+        (error) => setPreview({ problem: error.reason === "NOT_FOUND" ? "expired" : "broken" }),
+      );
+    });
+    if (element.current) observer.observe(element.current);
+    return () => (observer.disconnect(), controller.abort());
+  }, [conversationId, file.id]);
+  useEffect(() => () => preview.url && URL.revokeObjectURL(preview.url), [preview.url]);
+  return { ...preview, onError: () => setPreview({ problem: "broken" }) };
+}
+
+/** @param {Props & {isGone?: boolean}} props */
+function FileButton({ conversationId, file, isGone }) {
+  const [action, [wasRefused, setRefused]] = [useAction(), useState(false)];
+  const isExpired = isGone || wasRefused;
+  const save = () => saveAttachment(conversationId, file).catch((error) => (error.reason === "NOT_FOUND" ? setRefused(true) : toastError(error)));
+  return html`<button type="button" class="file" title=${isExpired ? undefined : t("downloadFile", { name: file.name })}
+    aria-busy=${action.busy} aria-disabled=${isExpired} onClick=${() => isExpired || action.run(save)}>
+    <span class="tile ${isExpired ? "neutral" : "accent"}">${icon(isExpired ? "circle-x" : "file-text")}</span>
+    <span class="grow">
+      <span class="clip medium">${plain(file.name)}</span> <span class="clip muted xs">${isExpired ? t("fileExpired") : fileSize(file.sizeBytes)}</span>
+    </span>
+    ${!isExpired && icon("download")}
+  </button>`;
+}
+
+/** The frame has a fixed size, so the transcript does not move when the image loads or fails. @param {Props} props */
+function ImagePreview(props) {
+  const { conversationId, file } = props;
+  const [frame, [isEnlarged, setEnlarged]] = [useRef(/** @type {HTMLElement | null} */ (null)), useState(false)];
+  const { url, problem, onError } = usePreview(props, frame);
+  const name = stripBidiControls(file.name);
+  return html`<div ref=${frame} class="preview">
+    ${problem
+      ? html`<${FileButton} ...${props} isGone=${problem === "expired"} />`
+      : html`<button type="button" class="picture" aria-label=${t("viewImage", { name })} aria-busy=${!url} onClick=${() => setEnlarged(!!url)}>
+          ${url ? html`<img src=${url} alt="" onError=${onError} />` : icon("image")}
+        </button>`}
+    ${isEnlarged && html`<${Dialog} wide title=${name} description=${fileSize(file.sizeBytes)} submitLabel=${t("download")}
+      onSubmit=${() => saveAttachment(conversationId, file)} onClose=${() => setEnlarged(false)}>
+      <img class="enlarged" src=${url} alt=${name} />
+    <//>`}
+  </div>`;
+}
+
+/** @param {{conversationId: string, files: api.Attachment[]}} props */
+export function Attachments({ conversationId, files }) {
+  return html`<div class="files">
+    ${files.map((file, at) => html`<${isImage(file) ? ImagePreview : FileButton} key=${at} conversationId=${conversationId} file=${file} />`)}
+  </div>`;
+}

@@ -1,0 +1,190 @@
+// The rows of the transcript: messages, internal notes, events and changes of the channel.
+
+import { connection } from "../lib/connection.js";
+import { dateTime, time } from "../lib/format.js";
+import { html, useState } from "../lib/preact.js";
+import { Attachments } from "./attachments.js";
+import { failureText, routeChangeText, statusOf } from "./delivery.js";
+import { icon } from "./icon.js";
+import { staffName } from "./staff-names.js";
+import { Avatar, MessageText, plain, splitQuote } from "./text.js";
+import { t } from "./transcript-messages.js";
+
+/** @typedef {api.TranscriptItem | api.InternalNote | channels.RouteChange} Entry */
+/** @typedef {{requestId: string, text: string, files?: api.Attachment[], isNote: boolean, author: string}} Unsent */
+/**
+ * What the rows of one transcript share.
+ * @typedef {{conversationId: string, lang: string, foldsQuotes: boolean, readSequence?: number, delivery?: channels.GetDeliveryResponse}} Context
+ */
+
+/** A longer text is folded, so that it does not push the rest of the conversation out of view. */
+const FOLD_CHARACTERS = 1_500;
+const FOLD_LINES = 20;
+const MENTION = /((?<![\w.])@\w(?:[\w.@-]*\w)?)/;
+
+const DELIVERY_ICONS = /** @type {const} */ ({
+  sending: "clock",
+  pending: "clock",
+  sent: "check",
+  delivered: "check-check",
+  read: "check-check",
+  failed: "circle-alert",
+  skipped: "circle-x",
+});
+const EVENT_ICONS = /** @type {const} */ ({
+  KIND_JOINED: "user-check",
+  KIND_REQUEUED: "rotate-ccw",
+  KIND_HELD: "pause",
+  KIND_RESUMED: "play",
+  KIND_TRANSFERRED: "arrow-right-left",
+  KIND_CLOSED: "circle-check",
+  KIND_ABANDONED: "log-out",
+});
+
+/** The translations of the reasons that the cluster gives for a hold or a requeue. */
+const REASONS = new Map(/** @type {const} */ ([
+  ["agent busy", "agentBusy"],
+  ["agent disconnected", "agentDisconnected"],
+  ["agent logged out", "agentLoggedOut"],
+  ["by a supervisor", "bySupervisor"],
+  ["by the agent", "byAgent"],
+  ["customer idle", "customerIdle"],
+  ["no first response", "noFirstReply"],
+]).map(([text, key]) => [String(text), key]));
+
+/** @param {api.Author | undefined} author */
+function nameOf(author) {
+  if (author?.kind === "KIND_SUPERVISOR" && author.name) return staffName(author.name);
+  return author?.displayName || (author?.kind === "KIND_CUSTOMER" ? t("customer") : author?.name) || t("system");
+}
+
+/** Adds the role to a supervisor's name, unless the name already has it. @param {string} name */
+function supervisorCaption(name) {
+  return name.toLowerCase().includes(t("supervisorRole").toLowerCase()) ? plain(name) : t("supervisor", { name });
+}
+
+/** @param {Int64} wallMs */
+function timestamp(wallMs) {
+  const isToday = new Date(Number(wallMs)).toDateString() === new Date(connection.now()).toDateString();
+  return html`<time>${isToday ? time(wallMs) : dateTime(wallMs)}</time>`;
+}
+
+/** @param {string} text */
+function markMentions(text) {
+  return text.split(MENTION).map((part, at) => (at % 2 ? html`<b class="toned accent">${part}</b>` : part));
+}
+
+/**
+ * A text that is folded if it exceeds `characters` or `lines`.
+ * @param {{text: string, lang?: string, isNote?: boolean, characters?: number, lines?: number}} props
+ */
+export function FoldedText({ text, lang, isNote, characters = FOLD_CHARACTERS, lines = FOLD_LINES }) {
+  const [isOpen, setOpen] = useState(false);
+  const body = html`<${MessageText} text=${text} lang=${lang} decorate=${isNote ? markMentions : undefined} />`;
+  if (text.length <= characters && text.split("\n").length <= lines) return body;
+  return html`<div class=${isOpen ? "" : "folded"}>${body}</div>
+    <button type="button" class="unfold" aria-expanded=${isOpen} onClick=${() => setOpen(!isOpen)}>
+      ${t(isOpen ? "showLess" : "showAll")}
+    </button>`;
+}
+
+/** The earlier mail that a customer's answer repeats. @param {{text: string, lang: string}} props */
+function Quote({ text, lang }) {
+  const [isOpen, setOpen] = useState(false);
+  return html`<div class="quote">
+    <button type="button" class="row tight" aria-expanded=${isOpen} onClick=${() => setOpen(!isOpen)}>
+      ${icon(isOpen ? "chevron-down" : "chevron-right", "xs")}${t(isOpen ? "hideQuote" : "showQuote")}
+    </button>
+    ${isOpen && html`<blockquote><${MessageText} text=${text} lang=${lang} /></blockquote>`}
+  </div>`;
+}
+
+/**
+ * @param {{
+ *   name: string, text: string, lang: string, kind?: api.Author_Kind, wallMs?: Int64, conversationId?: string,
+ *   files?: api.Attachment[], foldsQuotes?: boolean, state?: import("./delivery.js").State, failure?: string,
+ * }} props
+ */
+function MessageRow({ name, text, lang, kind, wallMs, conversationId, files = [], foldsQuotes, state, failure }) {
+  const isAutomatic = kind === "KIND_SYSTEM" || kind === "KIND_BOT";
+  const caption = isAutomatic ? t("automatic") : kind === "KIND_SUPERVISOR" ? supervisorCaption(name) : "";
+  const { own, quote } = foldsQuotes ? splitQuote(text) : { own: text, quote: "" };
+  const classes = [kind !== "KIND_CUSTOMER" && "out", isAutomatic && "automatic", state === "failed" && "failed"];
+  return html`<div class="msg ${classes.filter(Boolean).join(" ")}">
+    ${isAutomatic ? html`<span class="avatar s violet">${icon("zap", "xs")}</span>` : html`<${Avatar} name=${name} size="s" />`}
+    <div class="bubble ${files.length > 0 || quote || failure ? "stacked" : ""}">
+      ${caption ? html`<p class="caption clip">${caption}</p>` : html`<span class="sr">${plain(name)}: </span>`}
+      ${own && html`<${FoldedText} text=${own} lang=${lang} />`}
+      ${files.length > 0 && html`<${Attachments} conversationId=${conversationId} files=${files} />`}
+      ${quote && html`<${Quote} text=${quote} lang=${lang} />`}
+      <span class="stamp">${wallMs && timestamp(wallMs)} ${state && [icon(DELIVERY_ICONS[state], "xs"), t(state)]}</span>
+      ${failure && html`<p class="failure wrap sm">${plain(failureText(failure))}</p>`}
+    </div>
+  </div>`;
+}
+
+/** @param {{name: string, text: string, lang: string, kind?: api.Author_Kind, wallMs?: Int64}} props */
+function NoteRow({ name, text, lang, kind, wallMs }) {
+  return html`<div class="msg out note">
+    <${Avatar} name=${name} size="s" />
+    <div class="bubble">
+      <p class="caption row tight toned warn">
+        ${icon("lock", "xs")}<b>${t(kind === "KIND_SUPERVISOR" ? "whisper" : "note")}</b>
+        <span class="clip grow"> · ${plain(name)} · ${t("hidden")} </span>${wallMs ? timestamp(wallMs) : t("sending")}
+      </p>
+      <${FoldedText} text=${text} lang=${lang} isNote />
+    </div>
+  </div>`;
+}
+
+/** @param {{change: api.ConversationChange, wallMs: Int64}} props */
+function EventRow({ change: { kind, by, text }, wallMs }) {
+  if (kind === "KIND_UNSPECIFIED" || kind === "KIND_NOTICE") return null;
+  const reason = REASONS.get(text);
+  const details = [kind !== "KIND_JOINED" && by && by.kind !== "KIND_SYSTEM" ? nameOf(by) : "", reason ? t(reason) : text].filter(Boolean);
+  return html`<p class="event">
+    ${icon(EVENT_ICONS[kind], "s")}
+    <span class="clip"><b>${t(kind, { name: nameOf(by) })}</b>${details.map((detail) => [" · ", plain(detail)])} </span>${timestamp(wallMs)}
+  </p>`;
+}
+
+/** @param {{text: string, isFailover: boolean, wallMs: Int64}} props */
+function RouteRow({ text, isFailover, wallMs }) {
+  return html`<p class="event route ${isFailover ? "warn" : "neutral"}">
+    ${icon(isFailover ? "unplug" : "arrow-right-left", "s")}<b class="wrap">${text} </b>${timestamp(wallMs)}
+  </p>`;
+}
+
+/**
+ * Rows take only values that keep their identity, so a row whose properties are unchanged is not rendered again.
+ * @param {Entry} entry @param {Context} context
+ */
+export function row(entry, { conversationId, lang, foldsQuotes, readSequence, delivery }) {
+  const shared = { lang, wallMs: entry.wallMs };
+  if ("cause" in entry) {
+    return html`<${RouteRow} key="r${entry.wallMs} ${entry.to?.account}" text=${routeChangeText(entry)} wallMs=${entry.wallMs}
+      isFailover=${entry.cause === "ROUTE_CHANGE_CAUSE_FAILOVER"} />`;
+  }
+  if (!("sequence" in entry)) {
+    return html`<${NoteRow} key="n${entry.number}" name=${nameOf(entry.author)} kind=${entry.author?.kind} text=${entry.text} ...${shared} />`;
+  }
+  const { message, change, sequence } = entry;
+  if (change?.kind === "KIND_NOTICE") {
+    return html`<${MessageRow} key=${sequence} name="" kind="KIND_SYSTEM" text=${change.text} ...${statusOf(entry, delivery, readSequence)}
+      ...${shared} />`;
+  }
+  if (!message) return change && html`<${EventRow} key=${sequence} change=${change} wallMs=${entry.wallMs} />`;
+  const { author, text, requestId, attachments } = message;
+  const details = author?.kind === "KIND_CUSTOMER" ? { foldsQuotes } : statusOf(entry, delivery, readSequence);
+  return html`<${MessageRow} key="${author?.kind} ${requestId || sequence}" name=${nameOf(author)} kind=${author?.kind} text=${text}
+    conversationId=${conversationId} files=${attachments} ...${details} ...${shared} />`;
+}
+
+/**
+ * The key is the stored message's, so that a screen reader announces a reply once.
+ * @param {Unsent} unsent @param {Context} context
+ */
+export function unsentRow({ requestId, text, files, isNote, author }, { conversationId, lang }) {
+  return html`<${isNote ? NoteRow : MessageRow} key="KIND_AGENT ${requestId}" name=${author} text=${text} lang=${lang}
+    conversationId=${conversationId} files=${files} state="sending" />`;
+}
