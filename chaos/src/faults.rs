@@ -152,6 +152,8 @@ impl<'g> FaultInjector<'g> {
             FaultAction::Drain { .. } | FaultAction::Resume { .. } => Ok(()),
             // The load generator runs the flood.
             FaultAction::Flood { .. } => Ok(()),
+            // See `channels`.
+            _ if action.is_for_provider() => Ok(()),
             _ => {
                 if action.is_disk_failure() {
                     let disk_faulted = action
@@ -328,6 +330,9 @@ impl<'g> FaultInjector<'g> {
             FaultAction::Flood { node, times } => {
                 format!("flooded at {times} times the load: {}", names(node))
             }
+            FaultAction::StopProvider { adapter } => format!("provider stopped: {adapter:?}"),
+            FaultAction::CutProvider { node } => format!("provider cut off from: {}", names(node)),
+            FaultAction::RestoreProvider => "provider restored".to_owned(),
             FaultAction::Heal => "links restored".to_owned(),
             FaultAction::ShiftClock { node, shift_s } => {
                 format!("clock shifted by {shift_s} s: {}", names(node))

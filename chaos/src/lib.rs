@@ -8,9 +8,12 @@
 //! and `report` compares the results with the scenario's limits. No process, mount or namespace
 //! outlives the run.
 //!
+//! In the channel scenarios, the customers write through a fake provider (`channels`).
+//!
 //! Faults that do not need a real machine are tested in `sim`. The invariants are defined in
 //! `sim::invariants` and by `antiphon verify`.
 
+pub mod channels;
 pub mod client_runtime;
 pub mod damage;
 pub mod disk;

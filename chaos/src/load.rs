@@ -47,6 +47,8 @@ struct LoadSignals {
     /// A counter that is incremented on each injected fault, to wake the customers so that they
     /// call immediately.
     faults: watch::Receiver<u64>,
+    /// How often an agent writes to one of their customers without being asked, if at all.
+    follow_up: Option<Duration>,
     /// Set when the load stops.
     stop: watch::Receiver<bool>,
 }
@@ -66,14 +68,18 @@ pub fn routing_config(scenario: &Scenario) -> String {
     let sites: Vec<&str> = scenario.sites.iter().map(String::as_str).collect();
     let capacity = scenario.load.per_agent * 25;
     let queued = scenario.load.waiting + scenario.load.abandoning;
-    render_routing_config(&RoutingParams {
+    let config = render_routing_config(&RoutingParams {
         sites: &sites,
         offer_s: OFFER_S,
         agents: scenario.agents(),
         capacity: [capacity, capacity],
         waiting_max: queued.max(100),
         abandon_timeout: &format!("{}s", scenario.load.abandon_timeout_s),
-    })
+    });
+    match scenario.channels {
+        Some(_) => config + &crate::channels::routing_config(scenario),
+        None => config,
+    }
 }
 
 impl LoadGenerator {
@@ -81,11 +87,14 @@ impl LoadGenerator {
     pub fn new(scenario: &Scenario, checker: &Checker, dialogues: &Dialogues) -> Self {
         let (pulse_tx, pulses) = watch::channel(0);
         let (stop, stops) = watch::channel(false);
+        let per_agent = scenario.load.per_agent.max(1) as u64;
+        let follow_up_ms = scenario.channels.as_ref().map(|it| it.follow_up_ms);
         Self {
             shared: WorkloadState::new(checker, scenario.load.pause_ms),
             signals: LoadSignals {
                 scripts: Arc::new(Scripts::new(dialogues)),
                 faults: pulses,
+                follow_up: follow_up_ms.map(|ms| Duration::from_millis(ms / per_agent)),
                 stop: stops,
             },
             signal_fault: pulse_tx,
@@ -117,18 +126,7 @@ impl LoadGenerator {
         leader: &str,
     ) -> anyhow::Result<()> {
         let sites = &scenario.sites;
-        for (at, site) in sites.iter().enumerate() {
-            for number in 0..scenario.agents() {
-                let ctx = self.ctx(
-                    &runtimes[at],
-                    &addresses[at],
-                    (&agent_name(site, number), ClientProfile::NoRetry),
-                );
-                let task = agents::run(ctx, self.signals.clone());
-                self.agents
-                    .push(runtimes[at].executor().spawn("agent", task));
-            }
-        }
+        self.sign_in_agents(scenario, runtimes, addresses);
         let load = &scenario.load;
         let everywhere = (sites.as_slice(), runtimes, addresses);
         let only_leader = vec![vec![leader.to_owned()]; sites.len()];
@@ -153,6 +151,33 @@ impl LoadGenerator {
         );
         self.wait_for_calls("open", talking + load.waiting + load.abandoning)
             .await
+    }
+
+    /// Starts the agents, distributed round-robin over the sites.
+    pub fn sign_in_agents(
+        &mut self,
+        scenario: &Scenario,
+        runtimes: &[ClientRuntime],
+        addresses: &[Vec<String>],
+    ) {
+        let sites = &scenario.sites;
+        for index in 0..scenario.agents_signed_in() {
+            let at = index % sites.len();
+            let name = agent_name(&sites[at], index / sites.len());
+            let ctx = self.ctx(
+                &runtimes[at],
+                &addresses[at],
+                (&name, ClientProfile::NoRetry),
+            );
+            let task = agents::run(ctx, self.signals.clone());
+            self.agents
+                .push(runtimes[at].executor().spawn("agent", task));
+        }
+    }
+
+    /// Chooses the dialogue from which agents answer a customer that this generator does not run.
+    pub fn assign_dialogue(&self, customer: &str, number: usize) {
+        self.signals.scripts.assign(customer, number);
     }
 
     /// Starts `count` customers of one kind, distributed round-robin over the sites.

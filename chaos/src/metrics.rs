@@ -49,6 +49,12 @@ pub const METRIC_NAMES: &[&str] = &[
     "calls_failed_percent",
     "unaffected_p99_ratio",
     "abandon_timeout_error_percent",
+    "detected_ms",
+    "moved",
+    "not_failed_back",
+    "agents_changed",
+    "replies_reordered",
+    "repeated_max",
 ];
 
 /// The client name in the call history for the reads that fetch every conversation from every node

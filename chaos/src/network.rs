@@ -103,6 +103,18 @@ impl TestNetwork {
         }
     }
 
+    /// Returns the address at which the nodes reach the observer.
+    pub fn observer_ip(&self) -> IpAddr {
+        let address = self.wan.as_ref().map(|wide| wide.observer.address());
+        address.unwrap_or(Ipv4Addr::LOCALHOST).into()
+    }
+
+    /// Returns the address from which a node connects. On loopback, all nodes share it.
+    pub fn node_ip(&self, node: usize) -> IpAddr {
+        let address = self.wan.as_ref().map(|wide| wide.nodes[node].address());
+        address.unwrap_or(Ipv4Addr::LOCALHOST).into()
+    }
+
     /// Returns how many packets the simulated WAN has delivered and dropped, or `None` on loopback.
     pub fn counts(&self) -> Option<PacketCounts> {
         self.wan.as_ref().map(|wide| wide.switch.counts())

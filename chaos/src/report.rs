@@ -9,6 +9,7 @@ use std::fmt::Write as _;
 use serde::Serialize;
 use sim::checker::history::{Call, Outcome};
 
+use crate::channels::ChannelMetrics;
 use crate::metrics::{self, RecoveryTimes, latency_ms, quantile};
 use crate::scenario::Scenario;
 
@@ -100,6 +101,9 @@ pub struct ScenarioReport {
     /// The worst deviation, in percent, from the configured time after which a disconnected
     /// customer's conversation is abandoned.
     pub abandon_timeout_error_percent: Option<f64>,
+    /// The metrics of a channel scenario. In JSON, they are keys of the report itself.
+    #[serde(flatten)]
+    pub channels: Option<ChannelMetrics>,
     /// Number of invariant violations.
     pub violations: usize,
     /// A description of each violation.
@@ -166,6 +170,7 @@ impl ScenarioReport {
         let count = |count: usize| Some(count as f64);
         let known = |served: &RecoveryTimes, ms: f64| (served.conversations > 0).then_some(ms);
         let (served, back) = (&self.served_again_ms, &self.isolated_served_again_ms);
+        let channels = self.channels.as_ref();
         match name {
             "lost" => count(self.lost),
             "duplicates" => count(self.duplicates),
@@ -196,6 +201,12 @@ impl ScenarioReport {
             "calls_failed_percent" => self.calls_failed_percent,
             "unaffected_p99_ratio" => self.unaffected_p99_ratio,
             "abandon_timeout_error_percent" => self.abandon_timeout_error_percent,
+            "detected_ms" => channels?.detected_ms,
+            "moved" => count(channels?.moved),
+            "not_failed_back" => count(channels?.not_failed_back),
+            "agents_changed" => count(channels?.agents_changed),
+            "replies_reordered" => count(channels?.replies_reordered),
+            "repeated_max" => count(channels?.repeated_max),
             _ => None,
         }
     }
@@ -246,7 +257,8 @@ impl ScenarioReport {
             let unclear = self.drains_in_doubt.unwrap_or(0);
             format!("  failed drains: {failed}, {unclear} of them without a definite result")
         });
-        let lines = [failed, abandon_timeout, frozen, drains];
+        let channels = self.channels.as_ref().map(format_channel_metrics);
+        let lines = [failed, abandon_timeout, frozen, drains, channels];
         lines.into_iter().flatten().collect()
     }
 
@@ -352,6 +364,21 @@ fn format_call_stats((op, calls): (&String, &CallStats)) -> String {
     )
 }
 
+fn format_channel_metrics(metrics: &ChannelMetrics) -> String {
+    format!(
+        "  channel declared down {}, conversations moved {}, not failed back {}, agents changed \
+         {}, replies held {}, reordered {}, repeated {} (at most {} per conversation)",
+        after(metrics.detected_ms),
+        metrics.moved,
+        metrics.not_failed_back,
+        metrics.agents_changed,
+        metrics.replies_held,
+        metrics.replies_reordered,
+        metrics.repeated,
+        metrics.repeated_max
+    )
+}
+
 fn format_recovery_times(served: &RecoveryTimes) -> String {
     format!(
         "p50 {:.0} ms, p99 {:.0} ms, max {:.0} ms over {} conversations, {} never served",
@@ -359,7 +386,7 @@ fn format_recovery_times(served: &RecoveryTimes) -> String {
     )
 }
 
-/// Formats a duration measured from the end of the faults.
+/// Formats the time until an event, which may not have happened.
 fn after(ms: Option<f64>) -> String {
     ms.map_or("never".to_owned(), |ms| format!("after {ms:.0} ms"))
 }

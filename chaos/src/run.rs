@@ -20,6 +20,7 @@ use tempfile::TempDir;
 use testkit::cluster::{ClusterSetup, LocalCluster, START_TIMEOUT};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 
+use crate::channels::ChannelLoad;
 use crate::damage;
 use crate::faults::{FaultInjector, Roles};
 use crate::load::{Dialogues, LoadGenerator, routing_config};
@@ -112,7 +113,14 @@ pub async fn run(scenario: &Scenario, options: &Options) -> anyhow::Result<RunOu
     let mut scenario_run =
         ScenarioRun::start(scenario, options, (&network, machines, dir.path())).await?;
     let (lasted_us, converged) = scenario_run.inject_faults().await?;
+    if let Some(channels) = &mut scenario_run.channels {
+        channels.stop().await?;
+    }
     scenario_run.revert_faults(converged).await?;
+    if let Some(channels) = scenario_run.channels.take() {
+        channels.audit(&mut scenario_run.report).await?;
+        scenario_run.record_event("transcripts compared with the provider's log".to_owned());
+    }
     scenario_run.read_back().await;
     scenario_run.verify_replicas().await;
     Ok(scenario_run.finish(lasted_us).await)
@@ -126,6 +134,8 @@ struct ScenarioRun<'r> {
     injector: FaultInjector<'r>,
     checker: Checker,
     load: LoadGenerator,
+    /// The provider and its customers, in a channel scenario.
+    channels: Option<ChannelLoad>,
     monitor: ClusterMonitor,
     timeline: RunTimeline,
     /// When the last round's faults were reverted, and the recovery that was observed by the end of
@@ -177,6 +187,7 @@ impl<'r> ScenarioRun<'r> {
             injector: FaultInjector::new(cluster, (network, machines), scenario),
             checker,
             load,
+            channels: None,
             monitor,
             timeline: RunTimeline::new(scenario),
             healing: None,
@@ -186,14 +197,26 @@ impl<'r> ScenarioRun<'r> {
         };
         scenario_run.monitor_nodes();
         scenario_run.record_event("cluster is serving".to_owned());
-        let filled = scenario_run
-            .load
-            .ramp_up(scenario, &network.client_runtimes, &near, &api)
-            .await;
+        let filled = scenario_run.ramp_up(&near, &api).await;
         filled.with_context(|| scenario_run.injector.cluster.logs())?;
         scenario_run.timeline.loaded_us = scenario_run.checker.now_us();
         scenario_run.record_event("all clients are connected".to_owned());
         Ok(scenario_run)
+    }
+
+    /// Starts the agents and the customers. See `LoadGenerator::ramp_up` for the arguments.
+    async fn ramp_up(&mut self, addresses: &[Vec<String>], leader: &str) -> anyhow::Result<()> {
+        let (scenario, runtimes) = (self.scenario, &self.network.client_runtimes);
+        let Some(settings) = &scenario.channels else {
+            return self
+                .load
+                .ramp_up(scenario, runtimes, addresses, leader)
+                .await;
+        };
+        self.load.sign_in_agents(scenario, runtimes, addresses);
+        let target = (self.network, &self.injector.cluster);
+        self.channels = Some(ChannelLoad::start((scenario, settings), target, &self.load).await?);
+        Ok(())
     }
 
     /// Injects the faults on schedule. Returns the duration of the load and the worst observed
@@ -230,6 +253,12 @@ impl<'r> ScenarioRun<'r> {
             self.injector.apply(&fault.what, roles).await?;
             self.operate(&fault.what, roles).await;
             self.flood(&fault.what, roles).await?;
+            if let Some(channels) = &mut self.channels {
+                let targets = fault.what.targets().into_iter();
+                let nodes = targets.flat_map(|selector| self.injector.nodes(selector, roles));
+                let addresses = Vec::from_iter(nodes.map(|at| self.network.node_ip(at)));
+                channels.on_fault(&fault.what, &addresses, at_us).await?;
+            }
             self.monitor_nodes();
             self.record_fault(&mut round, (fault, at_us), roles);
             self.load.signal_fault();
@@ -511,15 +540,17 @@ impl<'r> ScenarioRun<'r> {
         let durability = metrics::durability(&calls);
         let report = &mut self.report;
         report.rounds = self.timeline.rounds.len();
-        report.conversations = self
-            .checker
-            .guarantees(|guarantees| guarantees.conversations().len());
-        report.acknowledged = durability.acknowledged;
-        report.lost = durability.lost;
-        report.duplicates = durability.duplicates;
+        // In a channel scenario, the report already has the findings about the customers.
+        report.acknowledged += durability.acknowledged;
+        report.lost += durability.lost;
+        report.duplicates += durability.duplicates;
         report.double_owners = metrics::double_owners(&calls);
-        report.order_changed = histories.order_changed(&self.timeline);
-        report.served_again_ms = histories.recovery_times(&self.timeline, RecoveryScope::Connected);
+        if self.scenario.channels.is_none() {
+            report.conversations = self.checker.guarantees(|it| it.conversations().len());
+            report.order_changed = histories.order_changed(&self.timeline);
+            let scope = RecoveryScope::Connected;
+            report.served_again_ms = histories.recovery_times(&self.timeline, scope);
+        }
         report.isolated_served_again_ms =
             histories.recovery_times(&self.timeline, RecoveryScope::Isolated);
         report.recovered_ms =
@@ -577,15 +608,18 @@ impl<'r> ScenarioRun<'r> {
 
     /// Checks the history of client calls and adds the result to the report.
     fn check_history(&mut self) {
-        let verdict = self.checker.check_history();
+        // Linearizability needs every write, and a provider's messages are not in the history.
+        if self.scenario.channels.is_none() {
+            let verdict = self.checker.check_history();
+            let undecided = verdict.undecided.len();
+            self.report.checks_passed.push(format!(
+                "linearizability checked for {} calls to {} conversations, {undecided} undecided",
+                verdict.calls, verdict.conversations
+            ));
+        }
         let violations = self.checker.violations();
         let seen = violations.iter().map(|violation| violation.to_string());
         self.report.violation_details.extend(seen);
-        let undecided = verdict.undecided.len();
-        self.report.checks_passed.push(format!(
-            "linearizability checked for {} calls to {} conversations, {undecided} undecided",
-            verdict.calls, verdict.conversations
-        ));
     }
 
     fn record_event(&mut self, label: String) {

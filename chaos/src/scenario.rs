@@ -6,12 +6,14 @@
 mod fault;
 
 use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
 use std::path::Path;
 
 use anyhow::{Context as _, bail, ensure};
 use platform::Random;
 use serde::Deserialize;
 
+use crate::channels::Adapter;
 use crate::metrics;
 
 pub use fault::{DataFile, Fault, FaultAction, NodeSelector};
@@ -53,6 +55,9 @@ pub(crate) const BUILT_IN: &[(&str, &str)] = embed![
     "node-replaced",
     "site-replaced",
     "node-added",
+    "channel-down",
+    "channel-egress-cut",
+    "channel-leader-killed",
     "client-flood",
     "low-bandwidth",
     "mixed-faults",
@@ -106,6 +111,8 @@ pub struct Scenario {
     pub set: Vec<String>,
     /// The client load.
     pub load: Load,
+    /// If set, the active and waiting customers write through a fake provider.
+    pub channels: Option<Channels>,
     /// The fault schedule, in time order.
     #[serde(default, rename = "fault")]
     pub faults: Vec<Fault>,
@@ -184,6 +191,20 @@ pub struct Load {
     /// Number of concurrent conversations per agent.
     #[serde(default = "five")]
     pub per_agent: usize,
+}
+
+/// The fake provider and the customers who write through it.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Channels {
+    /// The adapters on which customers open their conversations, in turn.
+    pub homes: Vec<Adapter>,
+    /// One in this many customers has only an unverified identity on the other adapter.
+    pub unverified_one_in: NonZeroUsize,
+    /// The time between the provider's acceptance of a message and its answer, in milliseconds.
+    pub answer_ms: u64,
+    /// How often an agent writes to each customer without being asked, in milliseconds.
+    pub follow_up_ms: u64,
 }
 
 /// Overrides that `--smoke` applies.
@@ -319,7 +340,8 @@ impl Scenario {
             (1..=NODES_MAX).contains(&self.nodes),
             "`nodes` must be between 1 and {NODES_MAX}"
         );
-        let seats = self.agents() * self.sites.len() * self.load.per_agent;
+        self.validate_channels()?;
+        let seats = self.agents_signed_in() * self.load.per_agent;
         let talking = self.load.active + self.load.sticky + self.load.short_lived;
         let queued = self.load.waiting + self.load.abandoning;
         ensure!(
@@ -370,6 +392,28 @@ impl Scenario {
             let sorted = faults.is_sorted_by(|one, next| one.at_s <= next.at_s);
             ensure!(sorted, "faults must be sorted by `at_s`");
         }
+        Ok(())
+    }
+
+    fn validate_channels(&self) -> anyhow::Result<()> {
+        let scheduled = self.schedules.iter().flat_map(|schedule| &schedule.faults);
+        let mut actions = scheduled.chain(&self.faults).map(|fault| &fault.what);
+        let Some(channels) = &self.channels else {
+            let has_provider_fault = actions.any(FaultAction::is_for_provider);
+            ensure!(!has_provider_fault, "a provider fault needs `[channels]`");
+            return Ok(());
+        };
+        ensure!(!channels.homes.is_empty(), "`homes` must name an adapter");
+        let others = self.load.sticky + self.load.short_lived + self.load.abandoning;
+        ensure!(
+            others == 0 && self.rounds == 1,
+            "`[channels]` allows one round, with only `active` and `waiting` customers"
+        );
+        let cuts = actions.any(|action| matches!(action, FaultAction::CutProvider { .. }));
+        ensure!(
+            !cuts || self.needs.contains(&Prerequisite::Namespaces),
+            "`cut_provider` needs `namespaces`, in which each node has its own address"
+        );
         Ok(())
     }
 
@@ -443,6 +487,15 @@ impl Scenario {
         there
             .or_else(|| values.get(&format!("{other}-{one}")))
             .copied()
+    }
+
+    /// Returns how many agents sign in at all sites together. With `channels`, the sites may differ
+    /// by one agent, so that the capacity can match any multiple of `per_agent`.
+    pub fn agents_signed_in(&self) -> usize {
+        match self.channels {
+            Some(_) => self.load.active.div_ceil(self.load.per_agent.max(1)),
+            None => self.agents() * self.sites.len(),
+        }
     }
 
     /// Returns the smallest number of agents per site that can serve all chatting customers at

@@ -178,3 +178,16 @@ fn smoke_run_requires_correctness_but_not_timing() {
         (0.0, 0.0)
     );
 }
+
+#[test]
+fn channel_down_has_exactly_enough_agents_for_its_active_customers() {
+    let scenario = find("channel-down").unwrap();
+    assert_eq!((scenario.load.active, scenario.load.waiting), (200, 100));
+    assert_eq!(scenario.agents_signed_in() * scenario.load.per_agent, 200);
+}
+
+#[test]
+fn provider_fault_requires_a_provider() {
+    let refused = parse_modified("do = \"kill\"", "do = \"cut_provider\"").unwrap_err();
+    assert!(format!("{refused:#}").contains("needs `[channels]`"));
+}

@@ -5,6 +5,7 @@
 //! token), which the server must refuse. The customers are in `customers`.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use cli_kit::dialogue::Speaker;
 use client::api::{TranscriptItem, author, transcript_item::Content};
@@ -14,6 +15,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use sim::load::agents::{LoginCall, accept, reply, stale_reply};
 use sim::load::{ClientCtx, readers};
+use tokio::time::{Instant, sleep_until};
 
 use super::LoadSignals;
 use super::customers::next_message;
@@ -73,12 +75,20 @@ struct SimulatedAgent {
 
 impl SimulatedAgent {
     async fn work(mut self, mut session: AgentSession) {
+        let period = self.signals.follow_up.unwrap_or_default();
+        // A random start keeps the agents from writing at the same time.
+        let offset_ms = self.ctx.random.below(period.as_millis() as u64 + 1);
+        let (mut due, mut turn) = (Instant::now() + Duration::from_millis(offset_ms), 0);
         loop {
             let mut stop = self.signals.stop.clone();
             tokio::select! {
                 biased;
                 _ = stop.wait_for(|stop| *stop) => break,
                 Some(acted) = self.actions.next() => self.on_completed(acted),
+                () = sleep_until(due), if !period.is_zero() => {
+                    self.follow_up(turn);
+                    (due, turn) = (Instant::now() + period, turn + 1);
+                }
                 event = session.next() => match event {
                     None => break,
                     Some(event) => {
@@ -158,6 +168,16 @@ impl SimulatedAgent {
             if let Some(held) = self.assigned.get_mut(&id) {
                 held.is_answering = false;
             }
+            self.answer(&id);
+        }
+    }
+
+    /// Writes to one customer without being asked. Successive turns visit every conversation.
+    fn follow_up(&mut self, turn: usize) {
+        let index = turn % self.assigned.len().max(1);
+        if let Some((id, held)) = self.assigned.iter_mut().nth(index) {
+            held.unanswered += 1;
+            let id = id.clone();
             self.answer(&id);
         }
     }

@@ -3,6 +3,8 @@
 
 use serde::Deserialize;
 
+use crate::channels::Adapter;
+
 /// One entry of a fault schedule.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Fault {
@@ -150,6 +152,19 @@ pub enum FaultAction {
         /// The request rate, as a multiple of the message rate of all active customers together.
         times: std::num::NonZeroU32,
     },
+    /// Stops the provider of one channel account: it closes every connection, takes no messages from
+    /// customers and calls no webhooks.
+    StopProvider {
+        /// The adapter of the account.
+        adapter: Adapter,
+    },
+    /// Makes the provider of both channel accounts unreachable from some nodes.
+    CutProvider {
+        /// The nodes whose connections are closed.
+        node: NodeSelector,
+    },
+    /// Reverts `StopProvider` and `CutProvider`.
+    RestoreProvider,
     /// Restores all links.
     Heal,
     /// Shifts the wall clock forward or backward.
@@ -233,6 +248,7 @@ impl FaultAction {
                 | Self::Remove { .. }
                 | Self::Thaw { .. }
                 | Self::Heal
+                | Self::RestoreProvider
                 | Self::FreeDisk { .. }
         )
     }
@@ -245,6 +261,14 @@ impl FaultAction {
                 | Self::FlipBit { .. }
                 | Self::Truncate { .. }
                 | Self::RestoreData { .. }
+        )
+    }
+
+    /// Returns true if this action applies to the provider of the channel scenarios.
+    pub fn is_for_provider(&self) -> bool {
+        matches!(
+            self,
+            Self::StopProvider { .. } | Self::CutProvider { .. } | Self::RestoreProvider
         )
     }
 
@@ -267,6 +291,7 @@ impl FaultAction {
             | Self::SlowSync { node, .. }
             | Self::Flood { node, .. }
             | Self::FailSync { node, .. }
+            | Self::CutProvider { node }
             | Self::FillDisk { node }
             | Self::FreeDisk { node }
             | Self::CopyData { node }
@@ -274,7 +299,7 @@ impl FaultAction {
             | Self::FlipBit { node, .. }
             | Self::Truncate { node, .. } => vec![node],
             Self::Cut { from, to } | Self::Degrade { from, to, .. } => vec![from, to],
-            Self::Heal => Vec::new(),
+            Self::Heal | Self::StopProvider { .. } | Self::RestoreProvider => Vec::new(),
         }
     }
 }

@@ -1,0 +1,95 @@
+//! Calls the channel, customer and incident APIs as an admin, in JSON over HTTP.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use platform::Env;
+use serde_json::Value;
+use tokio::time::{Instant, sleep};
+
+/// Time allowed for a call with its retries, or for the cluster to reach a state.
+pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+/// Interval between retries and between checks of a state.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
+const CALLS_IN_FLIGHT: usize = 16;
+
+/// An admin's connection to all nodes.
+#[derive(Clone)]
+pub(super) struct Admin {
+    pub(super) env: Env,
+    pub(super) http: reqwest::Client,
+    pub(super) nodes: Vec<String>,
+    pub(super) token: String,
+}
+
+impl Admin {
+    /// Calls a method, such as `channels.v1.ChannelService/ListChannels`, on one node after another
+    /// until it succeeds or is refused as invalid.
+    pub(super) async fn call(&self, method: &str, request: Value) -> anyhow::Result<Value> {
+        let deadline = Instant::now() + PATIENCE;
+        let mut attempts = 0;
+        loop {
+            let node = &self.nodes[attempts % self.nodes.len()];
+            let post = self.http.post(format!("http://{node}/antiphon.{method}"));
+            let post = post.bearer_auth(&self.token).json(&request);
+            // The connection must originate in the observer's network namespace.
+            let attempt = self.env.edge.spawn("admin", async move {
+                let response = post.timeout(ATTEMPT_TIMEOUT).send().await?;
+                reqwest::Result::Ok((response.status().as_u16(), response.text().await?))
+            });
+            let outcome = attempt.await?;
+            if let Ok((200, body)) = &outcome {
+                return serde_json::from_str(body).with_context(|| format!("{method}: {body}"));
+            }
+            let is_final = matches!(outcome, Ok((400, _))) || Instant::now() >= deadline;
+            ensure!(!is_final, "{method} failed: {outcome:?}");
+            attempts += 1;
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Like `call`, for a method that needs a request ID.
+    pub(super) async fn change(&self, method: &str, mut request: Value) -> anyhow::Result<Value> {
+        request["requestId"] = self.env.random.uuid().into();
+        self.call(method, request).await
+    }
+
+    /// Returns the accounts that have the given health, such as `CHANNEL_HEALTH_UP`.
+    pub(super) async fn accounts_with(&self, health: &str) -> anyhow::Result<Vec<String>> {
+        let method = "channels.v1.ChannelService/ListChannels";
+        let listed = self.call(method, serde_json::json!({})).await?;
+        let found = items(&listed["channels"]).filter(|it| it["health"] == health);
+        let names = found.filter_map(|it| it["account"].as_str().map(str::to_owned));
+        Ok(names.collect())
+    }
+}
+
+/// Returns the elements of a repeated field, which is absent if it is empty.
+pub(super) fn items(field: &Value) -> impl Iterator<Item = &Value> {
+    field.as_array().into_iter().flatten()
+}
+
+/// Runs calls with bounded concurrency, and returns their results in order.
+pub(super) async fn run_all<T>(
+    calls: impl Iterator<Item = impl Future<Output = anyhow::Result<T>>>,
+) -> anyhow::Result<Vec<T>> {
+    let calls = stream::iter(calls).buffered(CALLS_IN_FLIGHT);
+    calls.try_collect().await
+}
+
+/// Repeats `read` until its result satisfies `is_done` or `PATIENCE` ends. Returns the last result.
+pub(super) async fn settle<T>(
+    read: impl AsyncFn() -> anyhow::Result<T>,
+    is_done: impl Fn(&T) -> bool,
+) -> anyhow::Result<T> {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        let result = read().await?;
+        if is_done(&result) || Instant::now() >= deadline {
+            return Ok(result);
+        }
+        sleep(5 * POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,330 @@
+//! A fake provider that speaks the protocols of the `custom` and `telegram` adapters over HTTP.
+//!
+//! It keeps a log of every message that it accepts in either direction, which `audit` compares with
+//! the transcripts. Like a real provider, it delivers an inbound message again until the cluster
+//! acknowledges it. It ignores idempotency keys, so that every repeated send is visible.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail, ensure};
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Request, Response};
+use hyper_util::rt::TokioIo;
+use outbound::signing;
+use parking_lot::Mutex;
+use platform::{AbortOnDrop, Env, Listener};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use sim::checker::Checker;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+const SIGNING_KEY: &[u8] = b"the signing key of the fake provider";
+const BOT_TOKEN: &str = "1:chaos";
+const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(10);
+const REDELIVERY_PAUSE: Duration = Duration::from_millis(250);
+/// One in this many acknowledgments of a webhook is treated as lost.
+const ACK_LOST_ONE_IN: u64 = 10;
+
+/// An adapter whose protocol the provider speaks. Each has one channel account of the same name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Adapter {
+    /// Signed webhooks in both directions.
+    Custom,
+    /// The Telegram Bot API, with long polling.
+    Telegram,
+}
+
+impl Adapter {
+    /// Both adapters.
+    pub const ALL: [Self; 2] = [Self::Custom, Self::Telegram];
+
+    /// Returns the name of the adapter and of its channel account.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Custom => "custom",
+            Self::Telegram => "telegram",
+        }
+    }
+
+    /// Returns the adapter that is this one's fallback.
+    pub(super) fn other(self) -> Self {
+        match self {
+            Self::Custom => Self::Telegram,
+            Self::Telegram => Self::Custom,
+        }
+    }
+
+    /// Returns a customer's address, which differs between the adapters.
+    pub(super) fn address(self, customer: usize) -> String {
+        match self {
+            Self::Custom => format!("user-{customer}"),
+            Self::Telegram => format!("700{customer}"),
+        }
+    }
+}
+
+/// A message that the provider has accepted.
+#[derive(Debug, Clone)]
+pub(super) struct Logged {
+    pub(super) at_us: u64,
+    pub(super) adapter: Adapter,
+    /// The customer's address.
+    pub(super) address: String,
+    pub(super) text: String,
+}
+
+impl Logged {
+    pub(super) fn concerns(&self, customer: usize) -> bool {
+        self.address == self.adapter.address(customer)
+    }
+}
+
+/// Everything that the provider has accepted, oldest first.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Log {
+    /// Messages from customers.
+    pub(super) inbound: Vec<Logged>,
+    /// Messages to customers.
+    pub(super) outbound: Vec<Logged>,
+    /// The nodes that have sent a message.
+    pub(super) senders: BTreeSet<IpAddr>,
+    /// The nodes that have polled.
+    pub(super) pollers: BTreeSet<IpAddr>,
+}
+
+/// The state that a long poll waits on.
+#[derive(Default)]
+struct State {
+    stopped: Option<Adapter>,
+    /// The nodes that cannot reach the provider.
+    cut: BTreeSet<IpAddr>,
+    /// The Telegram updates that no poll has confirmed.
+    updates: Vec<Value>,
+    last_update_id: u64,
+}
+
+impl State {
+    fn refuses(&self, adapter: Adapter, node: IpAddr) -> bool {
+        self.stopped == Some(adapter) || self.cut.contains(&node)
+    }
+}
+
+/// The provider of both channel accounts.
+pub(super) struct Provider {
+    env: Env,
+    checker: Checker,
+    http: reqwest::Client,
+    address: SocketAddr,
+    /// The API addresses of the nodes.
+    nodes: Vec<String>,
+    /// The time between accepting a message and confirming it.
+    answer_delay: Duration,
+    state: watch::Sender<State>,
+    pub(super) log: Mutex<Log>,
+}
+
+impl Provider {
+    /// Listens at `ip` until the returned task is dropped. Must be called on the runtime of `env`.
+    pub(super) async fn start(
+        (env, checker, http): (Env, Checker, reqwest::Client),
+        ip: IpAddr,
+        nodes: Vec<String>,
+        answer_delay: Duration,
+    ) -> anyhow::Result<(Arc<Self>, AbortOnDrop<()>)> {
+        let listener = env.network.listen(SocketAddr::new(ip, 0)).await?;
+        let provider = Arc::new(Self {
+            env: env.clone(),
+            checker,
+            http,
+            address: listener.local_addr()?,
+            nodes,
+            answer_delay,
+            state: watch::Sender::default(),
+            log: Mutex::default(),
+        });
+        let server = env.edge.spawn("provider", provider.clone().serve(listener));
+        Ok((provider, server.abort_on_drop()))
+    }
+
+    /// Returns the options that connect an adapter to this provider.
+    pub(super) fn options(&self, adapter: Adapter) -> Value {
+        let url = format!("http://{}/{}", self.address, adapter.name());
+        match adapter {
+            Adapter::Custom => {
+                json!({"api_url": url, "secret": signing::format_secret(SIGNING_KEY)})
+            }
+            Adapter::Telegram => json!({"api_url": url, "bot_token": BOT_TOKEN}),
+        }
+    }
+
+    /// Stops one adapter's side of the provider. It keeps the messages that it has accepted.
+    pub(super) fn stop(&self, adapter: Adapter) {
+        self.state.send_modify(|it| it.stopped = Some(adapter));
+    }
+
+    /// Closes every connection on which a node makes a request. Webhooks still reach the node.
+    pub(super) fn cut(&self, node: IpAddr) {
+        self.state.send_modify(|it| it.cut.extend([node]));
+    }
+
+    /// Reverts `stop` and `cut`.
+    pub(super) fn restore(&self) {
+        self.state
+            .send_modify(|it| (it.stopped, it.cut) = (None, BTreeSet::new()));
+    }
+
+    pub(super) fn stopped(&self) -> Option<Adapter> {
+        self.state.borrow().stopped
+    }
+
+    /// Accepts a customer's message, unless the adapter is stopped. For a webhook, waits until the
+    /// cluster has acknowledged it. `text` must be unique, because it is also the message's ID.
+    pub(super) async fn write(&self, adapter: Adapter, customer: usize, text: String) {
+        if self.stopped() == Some(adapter) {
+            return;
+        }
+        let address = adapter.address(customer);
+        let logged = self.entry(adapter, &address, &text);
+        self.log.lock().inbound.push(logged);
+        match adapter {
+            Adapter::Custom => {
+                let id = text.replace(' ', "-");
+                let event = json!({"type": "message", "id": id, "sender": address, "text": text});
+                self.deliver(customer, &json!({"events": [event]})).await;
+            }
+            Adapter::Telegram => self.state.send_modify(|state| {
+                state.last_update_id += 1;
+                let message = json!({
+                    "chat": {"id": address, "type": "private"},
+                    "date": self.now_s(),
+                    "text": text,
+                });
+                let update = json!({"update_id": state.last_update_id, "message": message});
+                state.updates.push(update);
+            }),
+        }
+    }
+
+    /// Posts a webhook to one node after another until it is acknowledged.
+    async fn deliver(&self, first_node: usize, body: &Value) {
+        let id = self.env.random.uuid();
+        for node in self.nodes.iter().cycle().skip(first_node) {
+            if self.stopped() != Some(Adapter::Custom) {
+                let request = self.http.post(format!("http://{node}/channels/custom"));
+                let body = body.to_string().into_bytes();
+                let request = signing::sign(request, SIGNING_KEY, &id, self.now_s(), body);
+                let response = request.timeout(WEBHOOK_TIMEOUT).send().await;
+                let is_acknowledged = response.is_ok_and(|it| it.status().is_success());
+                if is_acknowledged && self.env.random.below(ACK_LOST_ONE_IN) > 0 {
+                    return;
+                }
+            }
+            sleep(REDELIVERY_PAUSE).await;
+        }
+    }
+
+    async fn serve(self: Arc<Self>, mut listener: Box<dyn Listener>) {
+        let mut connections = FuturesUnordered::new();
+        loop {
+            tokio::select! {
+                biased;
+                accepted = listener.accept() => {
+                    let Ok((connection, peer)) = accepted else { continue };
+                    let provider = self.clone();
+                    let service = service_fn(move |it| provider.clone().answer(peer.ip(), it));
+                    let builder = http1::Builder::new();
+                    connections.push(builder.serve_connection(TokioIo::new(connection), service));
+                }
+                Some(_closed) = connections.next() => {}
+            }
+        }
+    }
+
+    /// Answers a request. An error closes the connection without a response.
+    async fn answer(
+        self: Arc<Self>,
+        node: IpAddr,
+        request: Request<Incoming>,
+    ) -> anyhow::Result<Response<String>> {
+        let (head, body) = request.into_parts();
+        let bytes = body.collect().await?.to_bytes();
+        let body: Value = serde_json::from_slice(&bytes)?;
+        let bot = format!("/telegram/bot{BOT_TOKEN}/");
+        let (adapter, method) = match head.uri.path().strip_prefix(&bot) {
+            Some(method) => (Adapter::Telegram, method),
+            None => {
+                signing::verify(SIGNING_KEY, &head.headers, &bytes, self.now_s())
+                    .map_err(anyhow::Error::msg)?;
+                (Adapter::Custom, body["type"].as_str().unwrap_or_default())
+            }
+        };
+        ensure!(!self.state.borrow().refuses(adapter, node), "unreachable");
+        let result = match method {
+            "ping" | "getMe" => json!({}),
+            "message" => self.send(adapter, node, &body, "recipient").await?,
+            "sendMessage" => self.send(adapter, node, &body, "chat_id").await?,
+            "getUpdates" => self.poll(node, &body).await?,
+            _ => bail!("unknown method `{method}`"),
+        };
+        let body = json!({"ok": true, "result": result});
+        Ok(Response::new(body.to_string()))
+    }
+
+    async fn send(
+        &self,
+        adapter: Adapter,
+        node: IpAddr,
+        body: &Value,
+        recipient_field: &str,
+    ) -> anyhow::Result<Value> {
+        let address = body[recipient_field].as_str().context("no recipient")?;
+        let logged = self.entry(adapter, address, body["text"].as_str().context("no text")?);
+        {
+            let mut log = self.log.lock();
+            log.outbound.push(logged);
+            log.senders.insert(node);
+        }
+        sleep(self.answer_delay).await;
+        Ok(json!({}))
+    }
+
+    /// Deletes the updates before the poll's offset, and waits for later ones.
+    async fn poll(&self, node: IpAddr, body: &Value) -> anyhow::Result<Value> {
+        let number = |name: &str| body[name].as_u64().context("not a number");
+        let (offset, limit) = (number("offset")?, usize::try_from(number("limit")?)?);
+        self.log.lock().pollers.insert(node);
+        let is_unconfirmed = |update: &Value| update["update_id"].as_u64() >= Some(offset);
+        self.state
+            .send_modify(|state| state.updates.retain(is_unconfirmed));
+        let mut changes = self.state.subscribe();
+        let is_ready = |it: &State| it.refuses(Adapter::Telegram, node) || !it.updates.is_empty();
+        let wait = Duration::from_secs(number("timeout")?);
+        drop(timeout(wait, changes.wait_for(is_ready)).await);
+        let state = self.state.borrow();
+        ensure!(!state.refuses(Adapter::Telegram, node), "unreachable");
+        Ok(state.updates.iter().take(limit).cloned().collect())
+    }
+
+    fn entry(&self, adapter: Adapter, address: &str, text: &str) -> Logged {
+        Logged {
+            at_us: self.checker.now_us(),
+            adapter,
+            address: address.to_owned(),
+            text: text.to_owned(),
+        }
+    }
+
+    fn now_s(&self) -> u64 {
+        self.env.clock.now_ms() / 1_000
+    }
+}
