@@ -14,6 +14,7 @@ export const t = translator({
   expired: { en: "Your sign-in has expired", de: "Ihre Anmeldung ist abgelaufen", "zh-Hans": "登录已过期", "zh-Hant": "登入已過期" },
   expiredText: { en: "Sign in again to continue. Your drafts are kept.", de: "Melden Sie sich erneut an. Ihre Entwürfe bleiben erhalten.", "zh-Hans": "请重新登录。草稿已保留。", "zh-Hant": "請重新登入。草稿已保留。" },
   haveAccount: { en: "I already have an account", de: "Ich habe bereits ein Konto", "zh-Hans": "我已有账号", "zh-Hant": "我已有帳號" },
+  incidents: { en: "Incidents", de: "Vorfälle", "zh-Hans": "事件", "zh-Hant": "事件" },
   language: { en: "Language", de: "Sprache", "zh-Hans": "语言", "zh-Hant": "語言" },
   main: { en: "Main", de: "Hauptnavigation", "zh-Hans": "主导航", "zh-Hant": "主導覽" },
   needsRole: { en: "This screen needs the role {role}.", de: "Für diese Ansicht ist die Rolle {role} nötig.", "zh-Hans": "此页面需要“{role}”角色。", "zh-Hant": "此頁面需要「{role}」角色。" },

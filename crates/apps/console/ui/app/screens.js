@@ -13,7 +13,7 @@ import { hasRole, me } from "./session.js";
 
 /**
  * @typedef {object} Screen
- * @property {"desk" | "team" | "conversations" | "wallboard" | "cluster" | "settings"} name The first segment of its path.
+ * @property {"desk" | "team" | "conversations" | "wallboard" | "incidents" | "cluster" | "settings"} name The first segment of its path.
  * @property {import("../components/icon.js").IconName} icon
  * @property {"ROLE_AGENT" | "ROLE_SUPERVISOR" | "ROLE_ADMIN"} role The lowest role that may open it.
  * @property {() => Promise<ScreenModule>} load
@@ -25,6 +25,7 @@ export const SCREENS = [
   { name: "team", icon: "users", role: "ROLE_AGENT", load: () => import("../team/index.js") },
   { name: "conversations", icon: "messages-square", role: "ROLE_SUPERVISOR", load: () => import("../conversations/index.js") },
   { name: "wallboard", icon: "layout-dashboard", role: "ROLE_SUPERVISOR", load: () => import("../wallboard/index.js") },
+  { name: "incidents", icon: "siren", role: "ROLE_AGENT", load: () => import("../incidents/index.js") },
   { name: "cluster", icon: "server", role: "ROLE_ADMIN", load: () => import("../cluster/index.js") },
   { name: "settings", icon: "settings", role: "ROLE_AGENT", load: () => import("../settings/index.js") },
 ];

@@ -11,7 +11,7 @@ import { withinBytes } from "./completion.js";
 import { inbox, refreshInbox } from "./inbox.js";
 import { t } from "./messages.js";
 import { drained, enqueue, setRefusal, unsent } from "./outbox.js";
-import { forgetSaved, hasDraft, saved, setSaved } from "./saved.js";
+import { forgetSaved, hasDraft, saved, setDraft, setSaved } from "./saved.js";
 import { act, requireSession } from "./session.js";
 import { conversations, findWork, offers, until } from "./store.js";
 import { byRisk, hasEnded, stageOf } from "./work.js";
@@ -22,7 +22,13 @@ import { byRisk, hasEnded, stageOf } from "./work.js";
 const QUESTION_BYTES_MAX = 512;
 
 /** Asks a conversation's composer or wrap-up form to take the focus. Only the agent's own actions set it. */
-export const focusRequest = signal(/** @type {{id: string} | undefined} */ (undefined));
+export const focusRequest = signal(/** @type {{id: string, mode?: "reply"} | undefined} */ (undefined));
+
+/** Adds a text to the draft of the reply, and shows it. @param {string} id @param {string} text */
+export function appendToReply(id, text) {
+  setDraft(id, "reply", [saved(id, "reply").trimEnd(), text].filter(Boolean).join("\n"));
+  focusRequest.value = { id, mode: "reply" };
+}
 
 /** @param {Work} work */
 const asOwner = ({ id, summary }) => ({ requestId: newId(), conversationId: id, ownerEpoch: summary.ownerEpoch });

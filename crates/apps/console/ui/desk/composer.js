@@ -68,6 +68,7 @@ export function Composer({ work, delivery }) {
   useShortcuts({ r: () => switchTo("reply"), n: () => switchTo("note") });
   useLayoutEffect(() => {
     if (focusRequest.value?.id !== id) return;
+    setMode(focusRequest.value.mode ?? mode);
     focusRequest.value = undefined;
     field.current?.focus();
   }, [focusRequest.value]);

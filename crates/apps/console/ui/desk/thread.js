@@ -7,11 +7,12 @@ import { plain } from "../components/text.js";
 import { toastError } from "../components/toast.js";
 import { Transcript } from "../components/transcript.js";
 import { Details } from "../conversations/details.js";
+import { IncidentScripts } from "../incidents/banner.js";
 import { connection } from "../lib/connection.js";
 import { duration } from "../lib/format.js";
 import { useAction, useTick } from "../lib/hooks.js";
 import { html, signal, useEffect, useMemo, useState } from "../lib/preact.js";
-import { resolve, toggleHold } from "./actions.js";
+import { appendToReply, resolve, toggleHold } from "./actions.js";
 import { CallbackCard } from "./callback.js";
 import { ChannelDialog, channelActions } from "./channel-dialogs.js";
 import { Composer } from "./composer.js";
@@ -122,6 +123,7 @@ export function Thread({ work }) {
         <button type="button" class="btn square ghost toggle-details" aria-label=${t("details")} aria-expanded=${showsDetails}
           onClick=${() => setShowsDetails(!showsDetails)}>${icon("panel-right")}</button>
       </div>
+      ${isOpen && html`<${IncidentScripts} conversation=${summary} onInsert=${(/** @type {string} */ text) => appendToReply(id, text)} />`}
       ${isOpen && timerWarning(work)}
       ${isOpen && html`<${Consultations} work=${work} started=${consultations} />`}
       <${CallbackCard} conversation=${summary} />

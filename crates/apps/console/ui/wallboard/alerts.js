@@ -4,6 +4,7 @@ import { route } from "../app/router.js";
 import { hasRole } from "../app/session.js";
 import { icon } from "../components/icon.js";
 import { Empty, Loading } from "../components/states.js";
+import { plain } from "../components/text.js";
 import { connection } from "../lib/connection.js";
 import { duration, time } from "../lib/format.js";
 import { html, useId } from "../lib/preact.js";
@@ -28,6 +29,10 @@ const KINDS = /** @type {const} */ ({
 });
 
 /** @typedef {wallboard.Alert & {kind: keyof typeof KINDS}} KnownAlert */
+/**
+ * @typedef {{key: string, text: string, detail: string, critical: boolean, symbol: import("../components/icon.js").IconName,
+ *   remedy: string, link: string}} AlertView
+ */
 
 /** A newer node can send a kind that this page does not know. @param {wallboard.Alert} alert @returns {alert is KnownAlert} */
 const isKnown = (alert) => alert.kind in KINDS;
@@ -41,7 +46,7 @@ function agentsLink(site, state) {
   return `/wallboard?${query}`;
 }
 
-/** Returns the label and the address of an alert's next step. @param {KnownAlert} alert */
+/** Returns the label and the address of an alert's next step. @param {KnownAlert} alert @returns {[string, string]} */
 function remedyOf({ kind, queue, site }) {
   switch (KINDS[kind].remedy) {
     case "site":
@@ -69,30 +74,41 @@ function detailOf(alert, value) {
   }
 }
 
-/** @param {{alert: KnownAlert, isResolved: boolean}} props */
-function Item({ alert, isResolved }) {
-  const id = useId();
-  const { title, metric } = KINDS[alert.kind];
-  const { format } = METRICS[metric];
-  const subject = alert.queue || (alert.site ? connection.siteName(alert.site) : t("allQueues"));
-  const text = t(title, { subject, limit: format(alert.limit) });
+/** @param {KnownAlert} alert @returns {AlertView} */
+function viewOf(alert) {
+  const { kind, queue, site, critical } = alert;
+  const { format } = METRICS[KINDS[kind].metric];
+  const subject = queue || (site ? connection.siteName(site) : t("allQueues"));
   const [remedy, link] = remedyOf(alert);
-  const symbol = alert.critical ? "circle-alert" : alert.kind === "ALERT_KIND_WAIT_DRIFTING" ? "trending-up" : "triangle-alert";
+  return {
+    key: JSON.stringify([kind, queue, site]),
+    text: t(KINDS[kind].title, { subject, limit: format(alert.limit) }),
+    detail: detailOf(alert, format(alert.value)),
+    symbol: critical ? "circle-alert" : kind === "ALERT_KIND_WAIT_DRIFTING" ? "trending-up" : "triangle-alert",
+    critical,
+    remedy,
+    link,
+  };
+}
+
+/** @param {{alert: AlertView, isResolved: boolean}} props */
+function Item({ alert, isResolved }) {
+  const [id, { text, detail, symbol, remedy, link }] = [useId(), alert];
   return html`<li>
     <span class="tile ${isResolved ? "ok" : alert.critical ? "bad" : "warn"}" role="img"
       aria-label=${t(isResolved ? "resolved" : alert.critical ? "queueCritical" : "warning")}>${icon(isResolved ? "check" : symbol)}</span>
     <div class="grow">
-      <p id=${id} class="medium title" title=${text}>${text}</p>
-      <p class="muted sm clip">${isResolved ? t("resolved") : detailOf(alert, format(alert.value))}</p>
+      <p id=${id} class="medium title" title=${text}>${plain(text)}</p>
+      <p class="muted sm clip">${isResolved ? t("resolved") : detail}</p>
     </div>
     <a class="btn small control ${alert.critical && !isResolved ? "primary" : ""}" href=${link} aria-describedby=${id}>${remedy}</a>
   </li>`;
 }
 
-/** @param {{alerts?: wallboard.Alert[], onThresholds: () => void}} props */
-export function Alerts({ alerts, onThresholds }) {
-  const active = (alerts ?? []).filter(isKnown);
-  const { rows, container } = useSteadyRows(active, ({ kind, queue, site }) => JSON.stringify([kind, queue, site]));
+/** @param {{alerts?: wallboard.Alert[], outages: AlertView[], onThresholds: () => void}} props */
+export function Alerts({ alerts, outages, onThresholds }) {
+  const active = [...outages, ...(alerts ?? []).filter(isKnown).map(viewOf)].sort((a, b) => Number(b.critical) - Number(a.critical));
+  const { rows, container } = useSteadyRows(active, ({ key }) => key);
   const critical = active.filter((alert) => alert.critical).length;
   function body() {
     if (!alerts) return html`<${Loading} lines=${4} />`;

@@ -38,6 +38,11 @@ export function useBoard() {
   return useQuery((signal) => connection.call("WallboardService/GetWallboard", {}, { signal }), [], LIVE_INTERVAL_MS);
 }
 
+/** The channel accounts and their health. */
+export function useChannels() {
+  return useQuery((signal) => connection.call("ChannelService/ListChannels", {}, { signal }), [], LIVE_INTERVAL_MS);
+}
+
 /** @param {Scope} scope @param {number} minutes */
 export function useTrend(scope, minutes) {
   const request = { ...scope, windowMs: minutes * 60_000 };

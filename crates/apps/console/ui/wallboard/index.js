@@ -2,11 +2,13 @@
 
 import { icon } from "../components/icon.js";
 import { ErrorBanner, PartialBanner, whenLoaded } from "../components/states.js";
+import { useActiveIncidents } from "../incidents/data.js";
 import { connection } from "../lib/connection.js";
 import { html, useState } from "../lib/preact.js";
 import { Agents } from "./agents.js";
 import { Alerts } from "./alerts.js";
-import { currentPeriod, currentScope, useBoard, useStats, useTrend } from "./data.js";
+import { ChannelRow, outageAlerts } from "./channels.js";
+import { currentPeriod, currentScope, useBoard, useChannels, useStats, useTrend } from "./data.js";
 import { t } from "./messages.js";
 import { figuresOf } from "./metrics.js";
 import { Queues } from "./queues.js";
@@ -38,6 +40,8 @@ function Banners({ board, stats }) {
 export function Screen() {
   const scope = currentScope();
   const [query, stats, trend, zoom] = [useBoard(), useStats(), useTrend(scope, currentPeriod()), useWallZoom()];
+  const [channels, incidents] = [useChannels(), useActiveIncidents()];
+  const outages = outageAlerts(channels.data?.channels, incidents.data);
   const [dialog, setDialog] = useState(/** @type {"trend" | "thresholds" | undefined} */ (undefined));
   const board = query.data;
   const isStale = connection.reconnecting.value || !!query.error;
@@ -45,13 +49,14 @@ export function Screen() {
   return html`<main class="page wallboard ${zoom ? "wall" : ""}" style=${{ zoom: String(zoom ?? 1) }}>
     <${Toolbar} board=${board} isStale=${isStale} onTrendTable=${() => setDialog("trend")} />
     <div class="content">
-      ${board && html`<${ErrorBanner} error=${query.error ?? trend.error} /><${Banners} board=${board} stats=${stats} />`}
+      ${board && html`<${ErrorBanner} error=${query.error ?? trend.error ?? channels.error ?? incidents.error} /><${Banners} board=${board} stats=${stats} />`}
+      <${ChannelRow} channels=${channels.data?.channels} isStale=${isStale || !!channels.error} />
       <div class="panels ${isStale ? "stale" : ""}">
         <div class="headline">${whenLoaded(query, (data) => html`<${Tiles} ...${tileData(scope, data, stats)} trend=${trend.data} />`)}</div>
         <${Sites} sites=${stats?.sites} board=${board} />
         <${Queues} views=${stats?.queues} board=${board} trend=${trend.data} />
         <${Agents} />
-        <${Alerts} alerts=${board?.alerts} onThresholds=${() => setDialog("thresholds")} />
+        <${Alerts} alerts=${board?.alerts} outages=${outages} onThresholds=${() => setDialog("thresholds")} />
       </div>
     </div>
     ${dialog === "trend" && html`<${TrendDialog} trend=${trend} scopeName=${scopeName(scope)} onClose=${close} />`}

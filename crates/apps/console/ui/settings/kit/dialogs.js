@@ -17,6 +17,7 @@ import { useDraft } from "./draft.js";
  * @property {string} [description]
  * @property {string} [submitLabel]
  * @property {boolean} [danger]
+ * @property {boolean} [wide]
  * @property {Children} [intro] Shown above the fields.
  * @property {T} initial
  * @property {import("./draft.js").FieldSpec[]} fields

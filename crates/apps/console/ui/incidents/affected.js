@@ -1,0 +1,80 @@
+// The customers that an incident affected, and the one follow-up that they receive afterward.
+
+import { icon } from "../components/icon.js";
+import { PartialBanner, whenLoaded } from "../components/states.js";
+import { plain } from "../components/text.js";
+import { connection, newId } from "../lib/connection.js";
+import { useQuery } from "../lib/hooks.js";
+import { html } from "../lib/preact.js";
+import { showForm } from "../settings/kit/dialogs.js";
+import { field } from "../settings/kit/draft.js";
+import { badge, list, usePages } from "../settings/kit/list.js";
+import { useRefresh } from "./data.js";
+import { t } from "./messages.js";
+import { isResolved } from "./model.js";
+import { requireText, textFields } from "./parts.js";
+import { Translations } from "./scripts.js";
+
+const FOLLOW_UP_TONES = { FOLLOW_UP_STATE_PENDING: "neutral", FOLLOW_UP_STATE_SENT: "ok", FOLLOW_UP_STATE_UNREACHABLE: "warn" };
+
+/** Says how many customers the follow-up goes to. @param {{incidentId: string}} props */
+function Audience({ incidentId }) {
+  const query = useQuery((signal) => connection.call("IncidentService/GetIncidentReview", { incidentId }, { signal }), [incidentId]);
+  return html`<div>${whenLoaded(query, ({ impact, missingCells }) => html`<div class="stack">
+    <div class="banner warn">${icon("mail")}<p>${t("followUpAudience", { count: Number(impact?.customers ?? 0) })}</p></div>
+    <${PartialBanner} cells=${missingCells} />
+  </div>`)}</div>`;
+}
+
+/** @param {string} incidentId @param {() => void} onSent */
+export function showFollowUpForm(incidentId, onSent) {
+  showForm({
+    title: t("sendFollowUp"),
+    description: t("fallbackText"),
+    submitLabel: t("send"),
+    wide: true,
+    intro: html`<${Audience} incidentId=${incidentId} />`,
+    initial: /** @type {incidents.FollowUp} */ ({ texts: {}, compensation: "" }),
+    fields: [...textFields(2_048), field("compensation", t("compensation"), { hint: t("compensationHint"), attributes: { maxlength: 256 } })],
+    async submit(followUp) {
+      requireText(followUp.texts);
+      await connection.call("IncidentService/SendFollowUp", { requestId: newId(), incidentId, followUp });
+      onSent();
+    },
+  });
+}
+
+/** @param {{incident: incidents.Incident}} props */
+function FollowUp({ incident }) {
+  const { followUp } = incident;
+  if (!followUp) return html`<p class="soft">${t("affectedText")} ${!isResolved(incident) && t("followUpLater")}</p>`;
+  return html`<div class="script">
+    <p class="row"><b class="num">${t("followUp")}</b><span class="muted clip">${plain(followUp.compensation)}</span></p>
+    <${Translations} texts=${followUp.texts} />
+  </div>`;
+}
+
+/** @param {{incident: incidents.Incident}} props */
+export function Affected({ incident }) {
+  const { incidentId } = incident;
+  const { query, footer } = usePages(
+    (pageToken, signal) => connection.call("IncidentService/ListAffectedCustomers", { incidentId, pageToken }, { signal }),
+    (page) => page.customers,
+  );
+  useRefresh(query);
+  return html`<${FollowUp} incident=${incident} />
+    ${whenLoaded(query, ({ customers, missingCells }) => html`<${PartialBanner} cells=${missingCells} />${list({
+      label: t("affectedCustomers"),
+      rows: customers,
+      name: ({ conversationId }) => conversationId,
+      href: ({ conversationId }) => `/conversations/${encodeURIComponent(conversationId)}`,
+      columns: [
+        [t("customer"), ({ displayName, customer }) => displayName || customer],
+        [t("channel"), ({ account }) => account],
+        [t("followUp"), ({ followUp }) => (followUp === "FOLLOW_UP_STATE_UNSPECIFIED" ? "" : badge(t(followUp), FOLLOW_UP_TONES[followUp]))],
+        [t("compensation"), ({ compensation }) => compensation],
+      ],
+      empty: { icon: "users", title: t("noAffected") },
+      footer,
+    })}`)}`;
+}

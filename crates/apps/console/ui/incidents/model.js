@@ -1,0 +1,77 @@
+// What can be derived from an incident, and the choices for its fields.
+
+import { hasRole, me } from "../app/session.js";
+import { connection } from "../lib/connection.js";
+import { LANGUAGES } from "../lib/i18n.js";
+import { t } from "./messages.js";
+
+/** @typedef {import("../lib/i18n.js").Language} Language */
+
+export const LANGUAGE_TAGS = /** @type {Language[]} */ (Object.keys(LANGUAGES));
+export const KINDS = /** @type {const} */ ([
+  "INCIDENT_KIND_TECHNICAL_FAULT", "INCIDENT_KIND_COMPLAINT_WAVE", "INCIDENT_KIND_PR_CRISIS",
+  "INCIDENT_KIND_NATURAL_DISASTER", "INCIDENT_KIND_PLANNED_PEAK",
+]);
+/** From the least to the most serious. */
+export const SEVERITIES = /** @type {const} */ (["SEVERITY_MINOR", "SEVERITY_MAJOR", "SEVERITY_CRITICAL"]);
+
+/** @type {incidents.IncidentDetails} */
+export const BLANK_DETAILS = {
+  title: "", description: "", kind: "INCIDENT_KIND_TECHNICAL_FAULT", severity: "SEVERITY_MAJOR",
+  responders: [], startsWallMs: "0", endsWallMs: "0", playbook: "",
+};
+/** @type {incidents.Notice} */
+export const BLANK_NOTICE = { texts: {}, workarounds: {}, expectedRecoveryWallMs: "0", hotline: "", announcementUri: "" };
+
+/** Agents can read incidents, report one, add notes and propose a script. Everything else needs this. */
+export const canManage = () => hasRole("ROLE_SUPERVISOR");
+
+/** @param {incidents.Incident} incident */
+export const detailsOf = (incident) => incident.details ?? BLANK_DETAILS;
+/** @param {incidents.Incident} incident */
+export const isOpen = (incident) => incident.state === "INCIDENT_STATE_OPEN";
+/** @param {incidents.Incident} incident */
+export const isReported = (incident) => incident.state === "INCIDENT_STATE_REPORTED";
+/** @param {incidents.Incident} incident */
+export const isResolved = (incident) => incident.state === "INCIDENT_STATE_RESOLVED";
+/** @param {{incidentId: string}} incident */
+export const pathOf = ({ incidentId }) => `/incidents/${encodeURIComponent(incidentId)}`;
+
+/** Returns the title, translated if the cluster chose it. @param {incidents.Incident} incident */
+export function titleOf(incident) {
+  const [{ title }, { downAccount, downSite }] = [detailsOf(incident), incident];
+  if (downAccount && title === `Channel ${downAccount} is down`) return t("channelDown", { name: downAccount });
+  if (downSite && title === `Site ${downSite} is down`) return t("siteDown", { name: connection.siteName(downSite) });
+  return title;
+}
+
+/** @param {incidents.IncidentScope | undefined} scope */
+export function scopeText(scope) {
+  const names = scope ? [...scope.sites.map((site) => connection.siteName(site)), ...scope.accounts, ...scope.queues] : [];
+  return names.join(", ") || t("everything");
+}
+
+/** @param {incidents.IncidentScope | undefined} scope @param {api.ConversationSummary} conversation */
+export function covers(scope, { site, account, queue }) {
+  if (!scope || scope.sites.length + scope.accounts.length + scope.queues.length === 0) return true;
+  return scope.sites.includes(site) || scope.accounts.includes(account) || scope.queues.includes(queue);
+}
+
+/** Returns true if the user is on the response team, or can confirm the report. @param {incidents.Incident} incident */
+export function isResponder(incident) {
+  const { responders } = detailsOf(incident);
+  return responders.includes(me().name) || (canManage() && (responders.length === 0 || isReported(incident)));
+}
+
+/** Sorts open incidents before reported and scheduled ones, and then by severity. @param {incidents.Incident[]} incidents */
+export function worstFirst(incidents) {
+  const rank = (/** @type {incidents.Incident} */ it) =>
+    (isOpen(it) ? 20 : isReported(it) ? 10 : 0) + SEVERITIES.findIndex((severity) => severity === detailsOf(it).severity);
+  return incidents.toSorted((a, b) => rank(b) - rank(a));
+}
+
+/** Returns the text in a language, or else in the language that the cluster falls back to. @param {Record<string, string>} texts @param {Language} wanted */
+export function pickText(texts, wanted) {
+  const lang = [wanted, ...LANGUAGE_TAGS].find((tag) => texts[tag]) ?? wanted;
+  return { lang, text: texts[lang] ?? "" };
+}

@@ -1,0 +1,45 @@
+// An incident's notice as customers see it, in a language of the user's choice.
+
+import { Notice } from "../components/notice.js";
+import { LANGUAGES } from "../lib/i18n.js";
+import { html } from "../lib/preact.js";
+import { t } from "./messages.js";
+import { BLANK_NOTICE, pickText } from "./model.js";
+import { LanguageSwitch } from "./parts.js";
+
+/** @typedef {import("../lib/i18n.js").Language} Language */
+/** @typedef {{details: incidents.IncidentDetails, incident?: incidents.Incident, playbook?: incidents.Playbook}} Subject */
+
+/** Derives the notice as the cluster does, apart from a failed channel's name and fallbacks. @param {Subject} subject @param {Language} lang */
+function customerNotice({ details, incident, playbook }, lang) {
+  const { offerCallbacks = false, askToReturnLater = false } = playbook ?? {};
+  const notice = details.notice ?? (offerCallbacks || askToReturnLater ? BLANK_NOTICE : undefined);
+  const otherKind = incident?.downAccount || incident?.downSite ? "INCIDENT_KIND_TECHNICAL_FAULT" : "INCIDENT_KIND_UNSPECIFIED";
+  return notice && /** @satisfies {incidents.CustomerNotice} */ ({
+    incidentId: "",
+    severity: details.severity,
+    kind: details.kind === "INCIDENT_KIND_PLANNED_PEAK" ? details.kind : otherKind,
+    text: pickText(notice.texts, lang).text,
+    workaround: pickText(notice.workarounds, lang).text,
+    expectedRecoveryWallMs: notice.expectedRecoveryWallMs,
+    hotline: notice.hotline,
+    downChannel: "",
+    alternatives: [],
+    offerCallback: offerCallbacks,
+    askToReturnLater,
+    openedWallMs: "0",
+    resolvedWallMs: incident?.resolvedWallMs ?? "0",
+  });
+}
+
+/** @param {Subject & {lang: Language, onLanguage: (lang: Language) => void}} props */
+export function NoticePreview({ lang, onLanguage, ...subject }) {
+  const notice = customerNotice(subject, lang);
+  if (!notice) return html`<p class="muted">${t("noNotice")}</p>`;
+  const texts = subject.details.notice?.texts ?? {};
+  const shown = pickText(texts, lang).lang;
+  return html`<${LanguageSwitch} label=${t("previewLanguage")} texts=${texts} selected=${lang} onSelect=${onLanguage} />
+    <${Notice} notice=${notice} lang=${lang} />
+    ${shown !== lang && html`<p class="muted sm">${t("fallsBack", { missing: LANGUAGES[lang], shown: LANGUAGES[shown] })}</p>`}
+    ${subject.incident?.downAccount && html`<p class="muted sm">${t("noticeNamesChannel")}</p>`}`;
+}

@@ -1,0 +1,77 @@
+// The health of the channels that have an adapter, and the alerts for channels and incidents.
+
+import { hasRole } from "../app/session.js";
+import { plain } from "../components/text.js";
+import { t as incidentText } from "../incidents/messages.js";
+import { detailsOf, isOpen, pathOf, scopeText, titleOf } from "../incidents/model.js";
+import { connection } from "../lib/connection.js";
+import { time } from "../lib/format.js";
+import { html } from "../lib/preact.js";
+import { t } from "./messages.js";
+
+/** @typedef {import("./alerts.js").AlertView} AlertView */
+
+const TONES = { CHANNEL_HEALTH_UP: "ok", CHANNEL_HEALTH_DEGRADED: "warn", CHANNEL_HEALTH_DOWN: "bad", CHANNEL_HEALTH_DISABLED: "neutral" };
+
+/** @typedef {channels.Channel & {health: keyof typeof TONES}} Connected */
+
+/** @param {channels.Channel} channel @returns {channel is Connected} */
+const isConnected = (channel) => channel.health in TONES;
+const settingsPath = (/** @type {string} */ account) => `/settings/channels/${encodeURIComponent(account)}`;
+
+/** @param {{channels?: channels.Channel[], isStale: boolean}} props */
+export function ChannelRow({ channels = [], isStale }) {
+  const connected = channels.filter(isConnected);
+  /** @param {Connected} channel */
+  function chip({ account, displayName, health }) {
+    const content = html`<span class="medium clip">${plain(displayName || account)}</span>
+      ${displayName && html`<span class="muted sm clip">${account}</span>`}
+      <span class="badge ${TONES[health]}"><span class="dot" />${t(health)}</span>`;
+    return html`<li key=${account}>
+      ${hasRole("ROLE_ADMIN") ? html`<a class="row" href=${settingsPath(account)}>${content}</a>` : html`<span class="row">${content}</span>`}
+    </li>`;
+  }
+  return connected.length > 0 && html`<section class="card channel-row ${isStale ? "stale" : ""}" aria-label=${t("channels")}>
+    <h2>${t("channels")}</h2><ul>${connected.map(chip)}</ul>
+  </section>`;
+}
+
+/** @param {channels.Channel} channel @param {incidents.Incident} [incident] @returns {AlertView} */
+function channelAlert({ account, displayName, health, sinceWallMs, sites }, incident) {
+  const critical = health === "CHANNEL_HEALTH_DOWN";
+  const failing = critical ? [] : sites.filter((site) => site.health !== "CHANNEL_HEALTH_UP").map(({ site }) => connection.siteName(site));
+  const since = Number(sinceWallMs) > 0 && t("since", { time: time(sinceWallMs) });
+  const otherwise = hasRole("ROLE_ADMIN") ? { remedy: t("remedyChannel"), link: settingsPath(account) } : { remedy: incidentText("incidents"), link: "/incidents" };
+  return {
+    key: `channel/${account}`,
+    text: t(critical ? "alertChannelDown" : "alertChannelDegraded", { subject: displayName || account }),
+    detail: [since, incident?.incidentId, ...failing].filter(Boolean).join(" · "),
+    critical,
+    symbol: "unplug",
+    ...(incident ? { remedy: t("remedyIncident"), link: pathOf(incident) } : otherwise),
+  };
+}
+
+/** @param {incidents.Incident} incident @returns {AlertView} */
+function incidentAlert(incident) {
+  const { severity, scope } = detailsOf(incident);
+  return {
+    key: `incident/${incident.incidentId}`,
+    text: titleOf(incident),
+    detail: `${incident.incidentId} · ${scopeText(scope)}`,
+    critical: severity === "SEVERITY_CRITICAL",
+    symbol: "siren",
+    remedy: t("remedyIncident"),
+    link: pathOf(incident),
+  };
+}
+
+/** A failed channel and its incident share one alert. @param {channels.Channel[]} [channels] @param {incidents.Incident[]} [incidents] */
+export function outageAlerts(channels = [], incidents = []) {
+  const open = incidents.filter(isOpen);
+  const failing = channels.filter(({ health }) => health === "CHANNEL_HEALTH_DOWN" || health === "CHANNEL_HEALTH_DEGRADED");
+  return [
+    ...failing.map((channel) => channelAlert(channel, open.find(({ downAccount }) => downAccount === channel.account))),
+    ...open.filter(({ downAccount }) => !failing.some(({ account }) => account === downAccount)).map(incidentAlert),
+  ];
+}
