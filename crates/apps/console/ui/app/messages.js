@@ -8,6 +8,7 @@ export const t = translator({
   connection: { en: "Connection", de: "Verbindung", "zh-Hans": "连接", "zh-Hant": "連線" },
   conversations: { en: "Chats", de: "Chats", "zh-Hans": "会话", "zh-Hant": "對話" },
   createAdmin: { en: "Create the admin", de: "Admin anlegen", "zh-Hans": "创建管理员", "zh-Hant": "建立管理員" },
+  customers: { en: "Customers", de: "Kunden", "zh-Hans": "客户", "zh-Hant": "客戶" },
   desk: { en: "Desk", de: "Arbeitsplatz", "zh-Hans": "工作台", "zh-Hant": "工作台" },
   devHint: { en: "This is a development cluster. Sign in as admin with the password dev.", de: "Dies ist ein Entwicklungscluster. Melden Sie sich als admin mit dem Passwort dev an.", "zh-Hans": "这是开发集群。请使用 admin 和密码 dev 登录。", "zh-Hant": "這是開發叢集。請使用 admin 和密碼 dev 登入。" },
   displayName: { en: "Full name", de: "Vollständiger Name", "zh-Hans": "姓名", "zh-Hant": "姓名" },

@@ -4,13 +4,17 @@ import { icon } from "../components/icon.js";
 import { Tabs } from "../components/menu.js";
 import { Avatar, MessageText, plain } from "../components/text.js";
 import { FoldedText } from "../components/transcript.js";
+import { CrmRecords } from "../customers/crm.js";
+import { EarlierConversations } from "../customers/history.js";
+import { Identities } from "../customers/identities.js";
+import { t as customers } from "../customers/messages.js";
+import { Labels, customFacts, profilePath } from "../customers/summary.js";
 import { connection } from "../lib/connection.js";
-import { dateTime, time } from "../lib/format.js";
+import { dateTime } from "../lib/format.js";
 import { useQuery, useTick } from "../lib/hooks.js";
-import { stripBidiControls } from "../lib/i18n.js";
 import { html, signal } from "../lib/preact.js";
 import { Annotations } from "./annotations.js";
-import { EarlierConversations } from "./earlier.js";
+import { fact, localTime } from "./facts.js";
 import { t } from "./messages.js";
 import { Routing } from "./routing.js";
 import { Section, sectionBody } from "./section.js";
@@ -18,35 +22,19 @@ import { Score, customerName, hasEnded, isAnonymous, languageName } from "./summ
 
 /** The widget stores the visitor's details after it opens the conversation, so the first read can miss them. */
 const VISITOR_POLL_MS = 10_000;
-/** A value without spaces, such as an email address or a URL, that does not fit beside its label. */
-const LONG_WORD = /^[!-~]{22,}$/;
+/** Colleagues and integrations can change the profile during a conversation. */
+const PROFILE_POLL_MS = 15_000;
 
 /** The selected tab, which stays the same from one conversation to the next. */
 const tab = signal("customer");
 
-/** Returns the time in a visitor's zone, or nothing if the zone is unknown. @param {string} timeZone */
-function localTime(timeZone) {
-  try {
-    const place = timeZone.slice(timeZone.lastIndexOf("/") + 1).replaceAll("_", " ");
-    return timeZone && t("timeIn", { time: time(connection.now(), { timeZone }), place });
-  } catch {
-    return "";
-  }
-}
-
-/**
- * One row of a list of facts, or nothing if `text` is empty. A long address gets a line of its own instead of breaking.
- * @param {string} label @param {string | false} text @param {import("../lib/preact.js").Children} [markup] Shown in place of `text`.
- */
-function fact(label, text, markup) {
-  if (!text) return null;
-  const attributes = LONG_WORD.test(text) ? { class: "own-line", title: text } : {};
-  return html`<dt>${stripBidiControls(label)}</dt><dd ...${attributes}>${markup ?? plain(text)}</dd>`;
-}
-
-/** @param {{conversation: api.ConversationSummary}} props */
-function Identity({ conversation }) {
-  const [name, isVerified] = [customerName(conversation), !isAnonymous(conversation)];
+/** @param {{conversation: api.ConversationSummary, profile?: customers.Customer}} props */
+function Identity({ conversation, profile }) {
+  const details = profile?.details;
+  const [name, isVerified] = [conversation.customerDisplayName || details?.name || customerName(conversation), !isAnonymous(conversation)];
+  const labels = { level: [details?.level], tag: details?.tags };
+  const isLabel = (/** @type {api.CustomerAttribute} */ { name, value }) => (name === "level" || name === "tag") && labels[name]?.includes(value);
+  useTick(10_000);
   return html`<div class="part">
     <div class="row wide">
       <${Avatar} name=${name} size="l" />
@@ -57,10 +45,17 @@ function Identity({ conversation }) {
           ${t(isVerified ? "verified" : "anonymous")}
         </p>
       </div>
+      ${profile && html`<a class="btn small square ghost" href=${profilePath(profile.customerId)} aria-label=${customers("openProfile")}
+        title=${customers("openProfile")}>${icon("contact")}</a>`}
     </div>
+    <${Labels} details=${details} />
     <dl class="facts">
-      ${fact(t("customerId"), isVerified && conversation.customer)}
-      ${conversation.attributes.map(({ name, value }) => fact(name, value))}
+      ${fact(customers("profileName"), details?.name !== name && (details?.name ?? ""))}
+      ${fact(t("customerId"), isVerified && !profile && conversation.customer)}
+      ${fact(customers("externalId"), details?.externalId ?? "")}
+      ${fact(t("localTime"), localTime(details?.timeZone ?? ""))}
+      ${customFacts(details)}
+      ${conversation.attributes.filter((attribute) => !isLabel(attribute)).map(({ name, value }) => fact(name, value))}
       ${fact(t("language"), conversation.language && languageName(conversation.language))}
       ${fact(t("topics"), conversation.topics.join(", "))}
       ${fact(t("account"), conversation.account)}
@@ -88,14 +83,21 @@ function Visitor({ conversation }) {
 
 /** @param {{conversation: api.ConversationSummary}} props */
 function Customer({ conversation }) {
-  const { score, ratingComment, language } = conversation;
-  return html`<${Identity} conversation=${conversation} />
+  const { conversationId, score, ratingComment, language } = conversation;
+  const load = (/** @type {AbortSignal} */ signal) => connection.call("CustomerService/GetCustomer", { conversationId }, { signal });
+  const query = useQuery(load, [conversationId], hasEnded(conversation) ? 0 : PROFILE_POLL_MS);
+  const profile = query.data?.customer;
+  return html`<${Identity} conversation=${conversation} profile=${profile} />
     <${Visitor} conversation=${conversation} />
+    ${profile
+      ? html`<${Identities} customer=${profile} conversations=${[conversation]} onChange=${query.reload} />`
+      : html`<${Section} title=${customers("identities")}>${sectionBody(query, () => null)}<//>`}
+    ${profile && html`<${CrmRecords} customer=${profile} limit=${2} />`}
     ${score > 0 && html`<${Section} title=${t("rating")} aside=${html`<${Score} score=${score} />`}>
       ${ratingComment && html`<div class="soft"><${FoldedText} text=${ratingComment} lang=${language} characters=${200} lines=${4} /></div>`}
     <//>`}
     <${Annotations} conversation=${conversation} />
-    <${EarlierConversations} conversation=${conversation} />`;
+    ${profile && html`<${EarlierConversations} customer=${profile} current=${conversation} />`}`;
 }
 
 /** @param {{conversation: api.ConversationSummary}} props */

@@ -16,7 +16,7 @@ const NO_ACCESS = new Set(["CONVERSATION_NOT_FOUND", "CONVERSATION_LOST", "PERMI
 const append = (old, added) => (added.length > 0 ? [...old, ...added] : old);
 
 /** Reads what follows `known`, and returns both. @param {string} id @param {Reading | undefined} known @param {AbortSignal} signal */
-async function readOn(id, known, signal) {
+export async function readOn(id, known, signal) {
   let [items, notes] = [known?.items ?? [], known?.notes ?? []];
   for (;;) {
     const cursor = { afterSequence: items.at(-1)?.sequence ?? 0, afterNote: notes.at(-1)?.number ?? 0 };

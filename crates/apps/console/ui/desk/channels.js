@@ -52,3 +52,10 @@ export function channelMark(account) {
   const look = found && LOOKS[kindOf(found)];
   return look && html`<span class="channel-mark ${look.tone}">${icon(look.icon)}</span>`;
 }
+
+/** Returns the icon of an account's channel, for the start of a row. @param {string} account */
+export function channelTile(account) {
+  const found = findAccount(account);
+  const look = LOOKS[found ? kindOf(found) : "other"];
+  return html`<span class="tile ${look.tone}">${icon(look.icon)}</span>`;
+}

@@ -13,8 +13,9 @@ import { AddButton, Page } from "./kit/page.js";
 import { t } from "./messages.js";
 
 const SCOPES = [
-  "agents:write", "audit:read", "cluster:read", "cluster:write", "conversations:write",
-  "events:read", "supervisor:read", "supervisor:write", "webhooks:read", "webhooks:write",
+  "agents:write", "audit:read", "channels:read", "channels:write", "cluster:read", "cluster:write", "conversations:write",
+  "customers:read", "customers:write", "events:read", "incidents:read", "incidents:write",
+  "supervisor:read", "supervisor:write", "webhooks:read", "webhooks:write",
 ];
 const DAY_MS = 86_400_000;
 

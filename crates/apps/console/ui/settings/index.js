@@ -10,6 +10,13 @@ import { html, useLayoutEffect, useRef } from "../lib/preact.js";
 import { ApiKeys } from "./api-keys.js";
 import { Audit } from "./audit.js";
 import { CannedReplies } from "./canned-replies.js";
+import { Attachments } from "./channels/attachments.js";
+import { Callbacks } from "./channels/callbacks.js";
+import { Channels } from "./channels/channels.js";
+import { Crm } from "./channels/crm.js";
+import { Hotlines } from "./channels/hotlines.js";
+import { t as channels } from "./channels/messages.js";
+import { Rejected } from "./channels/rejected.js";
 import { DeskLists } from "./desk-lists.js";
 import { GetStarted } from "./get-started.js";
 import { CurrentDialog, showDialog } from "./kit/dialogs.js";
@@ -49,6 +56,13 @@ function sectionGroups() {
       { name: "editor", title: routing("editor"), icon: "code", View: Editor },
       { name: "history", title: routing("history"), icon: "history", View: History },
     ] },
+    { title: channels("channels"), sections: [
+      { name: "channels", title: channels("channels"), icon: "plug", View: Channels },
+      { name: "rejected", title: channels("rejected"), icon: "mail-warning", View: Rejected },
+      { name: "hotlines", title: channels("hotlines"), icon: "phone", View: Hotlines },
+      { name: "callbacks", title: channels("callbacks"), icon: "phone-outgoing", View: Callbacks },
+      { name: "attachments", title: channels("attachments"), icon: "paperclip", View: Attachments },
+    ] },
     { title: t("workspace"), sections: [
       { name: "widget", title: t("widget"), icon: "message-circle", View: Widgets },
       { name: "desk", title: t("deskLists"), icon: "list", View: DeskLists },
@@ -57,6 +71,7 @@ function sectionGroups() {
       { name: "users", title: t("users"), icon: "users", View: Users },
       { name: "keys", title: t("apiKeys"), icon: "key-round", View: ApiKeys },
       { name: "webhooks", title: t("webhooks"), icon: "webhook", View: Webhooks },
+      { name: "crm", title: "CRM", icon: "database", View: Crm },
       { name: "audit", title: t("audit"), icon: "scroll-text", View: Audit },
     ] },
   ];

@@ -20,8 +20,13 @@ const EVENT_TYPES = [
   ...["opened", "assigned", "transferred", "closed", "abandoned", "rated", "tagged", "disposition_set"]
     .map((name) => `conversation.${name}`),
   "message.created",
+  "message.unread",
   "notice.created",
+  "callback.requested",
+  "customer.merged",
+  "customer.erased",
   "agent.status_changed",
+  ...["reported", "opened", "updated", "resolved"].map((name) => `incident.${name}`),
 ];
 
 /** @param {() => void} reload */

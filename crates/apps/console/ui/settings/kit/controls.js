@@ -7,6 +7,7 @@ import { stripBidiControls } from "../../lib/i18n.js";
 import { html, useState } from "../../lib/preact.js";
 import { t } from "../messages.js";
 import { named } from "./draft.js";
+import { Rows } from "./rows.js";
 
 /** @typedef {import("./draft.js").FieldSpec} FieldSpec */
 /** @template T @typedef {{spec: FieldSpec, value: T, onChange: (value: T) => void}} ControlProps */
@@ -115,7 +116,9 @@ function Picture({ spec, value, onChange }) {
   <//>`;
 }
 
-const CONTROLS = { text: Text, number: Text, textarea: Text, lines: Text, flag: Flag, checks: Checks, choices: Choices, image: Picture };
+const CONTROLS = {
+  text: Text, number: Text, textarea: Text, lines: Text, flag: Flag, checks: Checks, choices: Choices, rows: Rows, image: Picture,
+};
 
 /** @param {{fields: FieldSpec[], draft: import("./draft.js").Draft}} props */
 export function Controls({ fields, draft }) {

@@ -11,8 +11,9 @@ import { useState } from "../../lib/preact.js";
  * @typedef {object} FieldSpec
  * @property {string[]} path Where the value is in the object.
  * @property {string} label
- * @property {"text" | "number" | "textarea" | "lines" | "flag" | "checks" | "choices" | "image"} [kind] The default is `text`.
+ * @property {"text" | "number" | "textarea" | "lines" | "flag" | "checks" | "choices" | "rows" | "image"} [kind] The default is `text`.
  * @property {Option[]} [options] The values of `checks`. They turn `text` and `number` into a select.
+ * @property {import("./rows.js").RowsSpec} [rows] The columns of `rows`.
  * @property {string} [hint]
  * @property {Record<string, unknown>} [attributes] Attributes of the control, such as `required`.
  * @property {() => unknown} [read] Replaces reading `path`.
@@ -46,7 +47,7 @@ function withChange(object, { path: [key, ...path], value }) {
 /** Converts a stored value to what its control shows. @param {FieldSpec} spec @param {unknown} value */
 function toInput({ kind }, value) {
   if (kind === "flag") return value === true;
-  if (kind === "checks" || kind === "choices") return value ?? [];
+  if (kind === "checks" || kind === "choices" || kind === "rows") return value ?? [];
   return Array.isArray(value) ? value.join("\n") : String(value ?? "");
 }
 

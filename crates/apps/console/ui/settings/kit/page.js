@@ -91,9 +91,13 @@ export function RevisionForm({ groups, initial, load, save, onSaved }) {
     } catch (error) {
       if (!(error instanceof ApiError && error.reason === "CONFLICT")) throw error;
       const latest = await load();
-      const titles = contested(latest.settings).join(", ");
-      setStored(latest);
-      throw new ApiError({ message: `${t("revisionConflict")} ${titles && t("bothChanged", { titles })}` });
+      if (JSON.stringify(latest.settings) !== JSON.stringify(stored.settings)) {
+        const titles = contested(latest.settings).join(", ");
+        setStored(latest);
+        throw new ApiError({ message: `${t("revisionConflict")} ${titles && t("bothChanged", { titles })}` });
+      }
+      // Only something outside the form has changed, such as whether a channel is enabled.
+      await save(draft.values, latest.revision);
     }
     setStored(await load());
     draft.reset();

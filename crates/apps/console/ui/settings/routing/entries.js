@@ -22,6 +22,7 @@ import { KEYWORDS } from "./schemas.js";
 function summarize(value, key) {
   if (Array.isArray(value)) return value.join(" · ");
   if (typeof value === "object" && value) return Object.entries(value).map((entry) => entry.join(" ")).join(", ");
+  if (typeof value === "boolean") return t(value ? "allowed" : "notAllowed");
   const text = String(value ?? "");
   return key === "strategy" && KEYWORDS.includes(text) ? t(/** @type {import("./schemas.js").Key} */ (text)) : text;
 }

@@ -125,6 +125,17 @@ function agentGroups(config, agent) {
   ];
 }
 
+/** The default depends on the channel's name, so the field has three values. @param {unknown} channel */
+function anonymousVisitors(channel) {
+  const path = ["anonymous_visitors"];
+  return field(path, t("anonymousVisitors"), {
+    hint: t("anonymousHint"),
+    options: [["", t("byDefault")], ["true", t("allowed")], ["false", t("notAllowed")]],
+    read: () => valueAt(channel, path),
+    write: (value) => [{ path, value: value === undefined ? undefined : value === "true" }],
+  });
+}
+
 /** @param {FieldSpec[]} fields */
 const details = (...fields) => [{ title: t("details"), fields }];
 
@@ -151,6 +162,15 @@ export const SCHEMAS = {
     section: "hours", icon: "clock", texts: ["hours", "hoursText", "addHours"], blank: {},
     columns: [["timeZone", "time_zone"], ["rules", "open"]],
     groups: () => details(timeZoneField(), field("open", t("rules"), { kind: "lines", hint: t("rulesHint"), attributes: { rows: 6 } })),
+  },
+  "channel-types": {
+    section: "channel", icon: "layers", texts: ["channelTypes", "channelTypesText", "addChannelType"], blank: {},
+    columns: [["cost", "cost"], ["countMax", "count_max"], ["anonymousVisitors", "anonymous_visitors"]],
+    groups: (_, channel) => details(
+      integer("cost", "cost", "", { hint: t("costHint") }),
+      integer("count_max", "countMax", ""),
+      anonymousVisitors(channel),
+    ),
   },
   accounts: {
     section: "channel_account", icon: "message-square", texts: ["accounts", "accountsText", "addAccount"], blank: {},

@@ -1,0 +1,61 @@
+// Finds profiles while the user types.
+
+import { icon } from "../components/icon.js";
+import { Avatar, plain } from "../components/text.js";
+import { connection, sleep } from "../lib/connection.js";
+import { useQuery } from "../lib/hooks.js";
+import { html, useRef } from "../lib/preact.js";
+import { t } from "./messages.js";
+import { Level, addressText, profileName } from "./summary.js";
+
+const ROWS_STEP = 40;
+const TYPING_MS = 200;
+
+/**
+ * Reads pages until there are enough profiles. A page can be short or empty, and can repeat a profile.
+ * @param {string} query @param {number} wanted @param {AbortSignal} signal
+ */
+async function search(query, wanted, signal) {
+  const [found, missing] = [/** @type {Map<string, customers.Customer>} */ (new Map()), /** @type {Set<string>} */ (new Set())];
+  let pageToken = "";
+  do {
+    const page = await connection.call("CustomerService/SearchCustomers", { query, pageToken }, { signal });
+    page.customers.forEach((customer) => found.set(customer.customerId, customer));
+    page.missingCells.forEach((cell) => missing.add(cell));
+    pageToken = page.nextPageToken;
+  } while (pageToken && found.size < wanted);
+  return { customers: [...found.values()], missingCells: [...missing], hasMore: !!pageToken };
+}
+
+/** @param {string} text */
+export function useSearch(text) {
+  const [query, wanted] = [text.trim(), useRef({ query: "", count: ROWS_STEP })];
+  if (wanted.current.query !== query) wanted.current = { query, count: ROWS_STEP };
+  const result = useQuery(async (signal) => {
+    if (query) await sleep(TYPING_MS, signal);
+    return search(query, wanted.current.count, signal);
+  }, [query]);
+  function showMore() {
+    wanted.current.count = (result.data?.customers.length ?? 0) + ROWS_STEP;
+    result.reload();
+  }
+  return { ...result, showMore };
+}
+
+/** @param {{value: string, onChange: (text: string) => void}} props */
+export function SearchField({ value, onChange }) {
+  return html`<label class="input">${icon("search", "s")}
+    <input type="search" autocomplete="off" maxlength="128" aria-label=${t("search")} placeholder=${t("searchHint")} value=${value}
+      onInput=${(/** @type {{currentTarget: HTMLInputElement}} */ event) => onChange(event.currentTarget.value)} />
+  </label>`;
+}
+
+/** The content of a search result. @param {{customer: customers.Customer}} props */
+export function Match({ customer }) {
+  const name = profileName(customer);
+  return html`<${Avatar} name=${name} size="m" />
+    <span class="grow">
+      <span class="row"><b class="clip">${plain(name)}</b><${Level} level=${customer.details?.level} /></span>
+      <span class="clip muted sm">${plain(customer.identities.map(addressText).join(" · "))}</span>
+    </span>`;
+}

@@ -1,0 +1,60 @@
+// What a profile says, in words and badges.
+
+import { icon } from "../components/icon.js";
+import { plain } from "../components/text.js";
+import { fact } from "../conversations/facts.js";
+import { t as conversations } from "../conversations/messages.js";
+import { accounts, channelName } from "../desk/channels.js";
+import { html } from "../lib/preact.js";
+
+/** @param {string} customerId */
+export const profilePath = (customerId) => `/customers/${encodeURIComponent(customerId)}`;
+
+/** Returns an address for display. That of an anonymous visitor is random. @param {{address: string}} identity */
+export function addressText({ address }) {
+  return address.startsWith("anonymous:") ? conversations("visitor") : address;
+}
+
+/** @param {customers.Customer} customer */
+export function profileName({ details, identities: [first], customerId }) {
+  return details?.name || (first ? addressText(first) : customerId);
+}
+
+/** Names an account and its channel, such as `WeChat · wechat-cn`. @param {string} account */
+export function accountLabel(account) {
+  return [channelName(account), account].filter(Boolean).join(" · ");
+}
+
+/** Returns true if Antiphon can send a message through an account without the customer being connected. @param {string} account */
+export function hasAdapter(account) {
+  return accounts.value.some((other) => other.account === account && other.adapter);
+}
+
+/** @param {customers.IdentityKey} identity @param {api.ConversationSummary} conversation */
+export function isIdentityOf({ account, address }, conversation) {
+  return account === conversation.account && address === conversation.customer;
+}
+
+/** @param {{level?: string}} props */
+export function Level({ level }) {
+  return level ? html`<span class="badge violet profile-badge">${icon("crown")}<span class="clip">${plain(level)}</span></span>` : null;
+}
+
+/** The level and the tags, or nothing. @param {{details?: customers.CustomerDetails}} props */
+export function Labels({ details }) {
+  if (!details?.level && !details?.tags.length) return null;
+  return html`<p class="profile-labels">
+    <${Level} level=${details.level} />
+    ${details.tags.map((tag) => html`<span key=${tag} class="badge profile-badge"><span class="clip">${plain(tag)}</span></span>`)}
+  </p>`;
+}
+
+/** Returns the custom fields, sorted by name. @param {customers.CustomerDetails} [details] */
+export function customFields(details) {
+  return Object.entries(details?.fields ?? {}).sort(([a], [b]) => a.localeCompare(b));
+}
+
+/** @param {customers.CustomerDetails} [details] */
+export function customFacts(details) {
+  return customFields(details).map(([name, value]) => fact(name, value));
+}

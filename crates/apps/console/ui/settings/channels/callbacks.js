@@ -1,0 +1,71 @@
+// What each channel account offers to customers who do not want to wait.
+
+import { whenLoaded } from "../../components/states.js";
+import { refreshAccounts } from "../../desk/channels.js";
+import { connection, newId } from "../../lib/connection.js";
+import { useQuery } from "../../lib/hooks.js";
+import { html } from "../../lib/preact.js";
+import { field, named } from "../kit/draft.js";
+import { badge, list } from "../kit/list.js";
+import { Page, RevisionForm } from "../kit/page.js";
+import { t as shared } from "../messages.js";
+import { t } from "./messages.js";
+
+const PATH = "/settings/callbacks";
+
+/** @param {string} account */
+const loadSettings = (account) => connection.call("CallbackService/GetCallbackSettings", { account });
+
+/** @param {channels.Channel[]} accounts @returns {import("../kit/page.js").FieldGroup[]} */
+function callbackGroups(accounts) {
+  const mailboxes = accounts.filter(({ adapter, channel }) => adapter === "email" || (adapter && channel.includes("mail")));
+  return [
+    { title: t("phoneCallback"), text: t("phoneCallbackText"), fields: [field("phone", t("offerPhone"), { kind: "flag" })] },
+    { title: t("leaveMessage"), text: t("leaveMessageText"), fields: [
+      field("emailAccount", t("replyMailbox"), {
+        hint: mailboxes.length === 0 ? t("noMailbox") : undefined,
+        options: [["", shared("off")], ...named(mailboxes.map(({ account }) => account))],
+      }),
+    ] },
+  ];
+}
+
+/** @param {{account: string}} props */
+function CallbackPage({ account }) {
+  const load = () => loadSettings(account);
+  /** @param {callbacks.CallbackSettings} settings @param {Int64} revision */
+  const save = (settings, revision) =>
+    connection.call("CallbackService/SetCallbackSettings", { requestId: newId(), account, settings, revision });
+  const query = useQuery((signal) => Promise.all([load(), refreshAccounts(signal)]), [account]);
+  return html`<${Page} title=${account} parent=${{ href: PATH, title: t("callbacks") }}>
+    ${whenLoaded(query, ([initial, accounts]) =>
+      html`<${RevisionForm} groups=${callbackGroups(accounts)} initial=${initial} load=${load} save=${save} />`)}
+  <//>`;
+}
+
+function CallbackList() {
+  const query = useQuery(async (signal) => {
+    const widgets = (await refreshAccounts(signal)).filter(({ adapter, channel }) => !adapter && !["email", "voice"].includes(channel));
+    return Promise.all(widgets.map(async ({ account }) => ({ account, ...(await loadSettings(account)) })));
+  }, []);
+  return html`<${Page} title=${t("callbacks")} text=${t("callbacksText")}>
+    ${whenLoaded(query, (rows) => list({
+      label: t("callbacks"),
+      rows,
+      name: ({ account }) => account,
+      href: ({ account }) => `${PATH}/${encodeURIComponent(account)}`,
+      columns: [
+        [shared("channelAccount"), ({ account }) => account],
+        [t("phoneCallback"), ({ settings }) => (settings?.phone ? badge(shared("on"), "ok") : badge(shared("off")))],
+        [t("leaveMessage"), ({ settings }) => (settings?.emailAccount ? badge(shared("on"), "ok") : badge(shared("off")))],
+        [t("replyMailbox"), ({ settings }) => settings?.emailAccount ?? ""],
+      ],
+      empty: { icon: "phone-outgoing", title: shared("nothingYet"), text: shared("noWidgetsText") },
+    }))}
+  <//>`;
+}
+
+/** @param {{record?: string}} props */
+export function Callbacks({ record }) {
+  return record ? html`<${CallbackPage} account=${record} />` : html`<${CallbackList} />`;
+}

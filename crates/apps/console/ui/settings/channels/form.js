@@ -1,0 +1,106 @@
+// The form of a channel's settings, generated from what its adapter declares.
+//
+// Secrets are write-only: the form never has a stored one, and sends only those that the user typed or removed.
+
+import { field, named } from "../kit/draft.js";
+import { t } from "./messages.js";
+
+/** @typedef {ReturnType<typeof toForm>} Form */
+
+const HOUR_MS = 3_600_000;
+const required = { required: true };
+
+/** Adapters share option names, so the form keeps the options by adapter. @param {channels.ChannelSettings} [settings] */
+export function toForm(settings) {
+  const options = Object.entries(settings?.options ?? {}).sort();
+  return {
+    ...settings,
+    adapter: settings?.adapter ?? "",
+    options: /** @type {Record<string, Record<string, string | undefined>>} */ ({ [settings?.adapter ?? ""]: Object.fromEntries(options) }),
+    removedSecrets: /** @type {Record<string, boolean>} */ ({}),
+    fallbackAccounts: (settings?.fallbackAccounts ?? []).map((account) => ({ account })),
+    replyWindowHours: Number(settings?.replyWindowMs ?? 0) / HOUR_MS || undefined,
+    replyQuota: settings?.replyQuota || undefined,
+  };
+}
+
+/** @param {Form} form */
+export function fromForm({ options, removedSecrets, fallbackAccounts, replyWindowHours = 0, ...rest }) {
+  const removed = Object.entries(removedSecrets).flatMap(([name, isRemoved]) => (isRemoved ? [[name, ""]] : []));
+  const typed = Object.entries(options[rest.adapter] ?? {}).filter(([, value]) => value);
+  return {
+    ...rest,
+    options: Object.fromEntries([...removed, ...typed]),
+    fallbackAccounts: fallbackAccounts.map(({ account }) => account),
+    replyWindowMs: Math.round(replyWindowHours * HOUR_MS),
+  };
+}
+
+/** @param {channels.AdapterInfo} adapter @param {string[]} storedSecrets */
+function optionFields({ name: adapter, options }, storedSecrets) {
+  const when = (/** @type {unknown} */ form) => /** @type {Form} */ (form).adapter === adapter;
+  return options.flatMap(({ name, description, required, secret, defaultValue }) => {
+    const isStored = storedSecrets.includes(name);
+    const attributes = {
+      required: required && !isStored,
+      placeholder: isStored ? t("secretStored") : defaultValue,
+      spellcheck: false,
+      ...(secret && { type: "password", autocomplete: "new-password" }),
+    };
+    const label = required ? t("requiredOption", { name }) : name;
+    const input = field(["options", adapter, name], label, { hint: description.replaceAll("`", ""), attributes, when });
+    return isStored && !required ? [input, field(["removedSecrets", name], t("removeSecret", { name }), { kind: "flag" })] : [input];
+  });
+}
+
+/**
+ * A connected account keeps its adapter until it is disconnected.
+ * @param {channels.GetChannelResponse} stored @param {channels.AdapterInfo[]} adapters
+ * @returns {import("../kit/page.js").FieldGroup}
+ */
+function connectionGroup({ settings, secretOptionsSet }, adapters) {
+  const label = (/** @type {channels.AdapterInfo} */ { name, experimental }) => (experimental ? t("experimental", { name }) : name);
+  const current = adapters.find(({ name }) => name === settings?.adapter);
+  if (current) {
+    return { title: t("connection"), text: `${label(current)}: ${current.description}`, fields: optionFields(current, secretOptionsSet) };
+  }
+  /** @type {import("../kit/draft.js").Option[]} */
+  const options = adapters.map((adapter) => [adapter.name, `${label(adapter)}: ${adapter.description}`]);
+  const choice = field("adapter", t("adapter"), { options: [["", ""], ...options], attributes: required });
+  return { title: t("connection"), text: t("connectionText"), fields: [choice, ...adapters.flatMap((it) => optionFields(it, []))] };
+}
+
+/**
+ * @param {channels.GetChannelResponse} stored @param {channels.AdapterInfo[]} adapters @param {string[]} otherAccounts
+ * @returns {import("../kit/page.js").FieldGroup[]}
+ */
+export function channelGroups(stored, adapters, otherAccounts) {
+  const fallback = { key: "account", label: t("fallback"), options: named(["", ...otherAccounts]), attributes: required };
+  const template = [
+    { key: "name", label: t("templateName"), share: 2, attributes: required },
+    { key: "language", label: t("language"), attributes: { required: true, placeholder: "en_US" } },
+    { key: "text", label: t("templateText"), share: 4, isMultiline: true, attributes: { required: true, rows: 1, dir: "auto" } },
+  ];
+  /** @param {object} attributes */
+  const limit = (attributes) => ({ kind: /** @type {const} */ ("number"), attributes: { min: 0, ...attributes } });
+  return [
+    connectionGroup(stored, adapters),
+    { title: t("forCustomers"), text: t("forCustomersText"), fields: [
+      field("displayName", t("displayName"), { attributes: { placeholder: "WeChat" } }),
+      field("publicAddress", t("publicAddress"), { attributes: { placeholder: "help@example.com" } }),
+      field("hotline", t("hotlineNumber"), { attributes: { type: "tel" } }),
+    ] },
+    { title: t("failover"), text: t("failoverText"), fields: [
+      field("fallbackAccounts", t("fallbackOrder"), {
+        kind: "rows", rows: { columns: [fallback], addLabel: t("addFallback"), max: 8, isOrdered: true },
+      }),
+    ] },
+    { title: t("replyLimits"), text: t("replyLimitsText"), fields: [
+      field("replyWindowHours", t("replyWindow"), limit({ max: 720, step: "any" })),
+      field("replyQuota", t("replyQuota"), limit({ max: 1_000_000 })),
+      field("templates", t("templates"), {
+        kind: "rows", hint: t("templatesHint", { example: "{{1}}" }), rows: { columns: template, addLabel: t("addTemplate"), max: 32 },
+      }),
+    ] },
+  ];
+}
