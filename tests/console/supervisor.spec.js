@@ -209,7 +209,10 @@ test("a supervisor finds past conversations, reads earlier ones and tags them", 
   await expectAccessible(page, "supervisor-earlier");
   await page.keyboard.press("Escape");
 
-  await earlier.getByRole("link", { name: "All" }).click();
+  await earlier.getByRole("link", { name: "All 1" }).click();
+  await expect(page.getByRole("group", { name: "Conversations" }).getByRole("listitem")).toHaveCount(2);
+  const { customer } = (await cluster.api("ConversationService/GetConversation", { conversationId })).conversation;
+  await page.goto(`${cluster.url}/conversations?${new URLSearchParams({ view: "ended", customer, account })}`);
   await expect(rows).toHaveText([/Casey Customer.*Closed/s]);
   await rows.click();
   await expect(details(page)).toContainText(/Quick help.*Resolved.*Call back/s);

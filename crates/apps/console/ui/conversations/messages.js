@@ -127,7 +127,6 @@ const MESSAGES = {
   removeTag: { en: "Remove tag {tag}", de: "Tag {tag} entfernen", "zh-Hans": "移除标签 {tag}", "zh-Hant": "移除標籤 {tag}" },
   earlier: { en: "Earlier conversations", de: "Frühere Unterhaltungen", "zh-Hans": "历史会话", "zh-Hant": "過往對話" },
   noEarlier: { en: "This is the customer's first conversation.", de: "Dies ist die erste Unterhaltung des Kunden.", "zh-Hans": "这是该客户的首次会话。", "zh-Hant": "這是該客戶的第一次對話。" },
-  showAll: { en: "All", de: "Alle", "zh-Hans": "全部", "zh-Hant": "全部" },
   conversationOf: { en: "Conversation of {date}", de: "Unterhaltung vom {date}", "zh-Hans": "{date} 的会话", "zh-Hant": "{date} 的對話" },
 
   // Routing. A key with a colon ends in a value from the API.

@@ -74,7 +74,7 @@ export function EditDialog({ customer, onChange, onClose }) {
 
 /** @param {{onChange: () => void, onClose: () => void}} props */
 export function CreateDialog({ onChange, onClose }) {
-  const owner = useOwner();
+  const owner = useOwner(onClose);
   /** @param {Record<string, string>} form */
   async function submit(form) {
     const request = { requestId: newId(), details: { name: form.name?.trim() }, identities: [readIdentity(form)] };

@@ -16,12 +16,15 @@ import { accountLabel, addressText, hasAdapter, isIdentityOf } from "./summary.j
 
 /** @typedef {import("../lib/preact.js").Children} Children */
 
-/** Returns true if a code for `identity` proves anything in a conversation. An email's sender can be forged. */
-/** @type {(identity: customers.Identity, conversation: api.ConversationSummary) => boolean} */
-const canWitness = (identity, conversation) => !hasEnded(conversation)
-  && !isIdentityOf(identity, conversation)
-  && (hasRole("ROLE_SUPERVISOR") || conversation.agent === me().agent)
-  && !accounts.value.some(({ account, channel }) => account === conversation.account && channel.includes("mail"));
+/**
+ * Returns true if the user can confirm a code for `identity` in a conversation. An email's sender can be forged.
+ * @param {customers.Identity} identity @param {api.ConversationSummary} conversation
+ */
+function canWitness(identity, conversation) {
+  const isMail = accounts.value.some(({ account, channel }) => account === conversation.account && channel.includes("mail"));
+  const mayRead = hasRole("ROLE_SUPERVISOR") || conversation.agent === me().agent;
+  return mayRead && !isMail && !hasEnded(conversation) && !isIdentityOf(identity, conversation);
+}
 
 /** @param {{identity: customers.Identity, children?: Children}} props */
 export function IdentityRow({ identity, children }) {

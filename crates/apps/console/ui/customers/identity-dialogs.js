@@ -35,11 +35,11 @@ export function readIdentity({ account = "", address = "", verified }) {
   return { account, address: address.trim(), verified: !!verified };
 }
 
-/** Explains a refusal because another profile has the identity. `link` leads to that profile. */
-export function useOwner() {
+/** Explains a refusal because another profile has the identity. `link` leads to that profile. @param {() => void} onLeave */
+export function useOwner(onLeave) {
   const [ownerId, setOwnerId] = useState("");
   return {
-    link: ownerId && html`<p><a class="link" href=${profilePath(ownerId)}>${t("openOwner")}</a></p>`,
+    link: ownerId && html`<p><a class="link" href=${profilePath(ownerId)} onClick=${onLeave}>${t("openOwner")}</a></p>`,
     /** @param {unknown} error @returns {never} */
     explain(error) {
       const isTaken = error instanceof ApiError && error.reason === "ALREADY_EXISTS";
@@ -51,7 +51,7 @@ export function useOwner() {
 
 /** @param {Props} props */
 export function AddDialog({ customer: { customerId }, onChange, onClose }) {
-  const owner = useOwner();
+  const owner = useOwner(onClose);
   /** @param {Record<string, string>} form */
   const submit = (form) =>
     connection.call("CustomerService/AddIdentity", { requestId: newId(), customerId, identity: readIdentity(form) })

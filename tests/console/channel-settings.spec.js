@@ -1,0 +1,161 @@
+// The settings for channels, hotlines, callbacks, attachments and the CRM, against a development cluster.
+
+import { addAccounts, signature, startPeer } from "./support/channels.js";
+import { HOSTILE, expect, expectAccessible, newId, signIn, test } from "./support/fixtures.js";
+
+const button = (scope, name) => scope.getByRole("button", { name, exact: true });
+const input = (scope, label) => scope.getByLabel(label, { exact: true });
+const open = (page, name) => page.getByRole("navigation", { name: "Settings" }).getByRole("link", { name, exact: true }).click();
+
+async function action(page, row, name) {
+  await page.getByRole("button", { name: `Actions for ${row}` }).click();
+  await page.getByRole("menuitem", { name }).click();
+}
+
+async function submit(page, name) {
+  await button(page.getByRole("dialog"), name).click();
+  await expect(page.getByRole("dialog")).toBeHidden();
+}
+
+async function save(page) {
+  await button(page, "Save").click();
+  await expect(page.getByText("No unsaved changes")).toBeVisible();
+}
+
+test("an admin connects, tests, disables and disconnects a channel", async ({ page, cluster, team, ended }) => {
+  const [account, mailbox] = await addAccounts(cluster, team, { inbox: "app", mail: "email" });
+  const secret = `whsec_${Buffer.alloc(32, 9).toString("base64")}`;
+  const url = await startPeer(ended, (isSignedWith) => (isSignedWith(secret) ? { id: newId() } : 401));
+  const stored = () => cluster.api("ChannelService/GetChannel", { account });
+  const dialog = page.getByRole("dialog");
+  await signIn(page, cluster.url, "admin", "/settings/channels");
+  await page.getByRole("link", { name: account }).click();
+  await input(page, "Adapter").selectOption("custom");
+  await input(page, "api_url (required)").fill(url);
+  await input(page, "secret (required)").fill(secret);
+  await input(page, "Name that customers know").fill("Inbox");
+  for (const [at, fallback] of [team.account, mailbox].entries()) {
+    await button(page, "Add a fallback").click();
+    await input(page, `Fallback ${at + 1}`).selectOption(fallback);
+  }
+  await button(page, "Move Fallback 2 up").click();
+  await button(page, "Add a template").click();
+  await input(page, "Template 1").fill("order_update");
+  await input(page, "Language 1").fill("en_US");
+  await input(page, "Text 1").fill("Order {{1}} has shipped.");
+  await input(page, "Reply window in hours").fill("24");
+  await expectAccessible(page, "channels-form");
+  await save(page);
+  expect((await stored()).settings).toMatchObject({
+    options: { api_url: url }, fallbackAccounts: [mailbox, team.account], replyWindowMs: "86400000", templates: [{ name: "order_update" }],
+  });
+  await expect(input(page, "secret (required)")).toHaveValue("");
+  await expect(page.getByRole("region", { name: "Webhook URLs" })).toContainText(`/channels/${account}`);
+
+  // Disabling changes the revision, which must not look like another person's edit. The secret survives the save.
+  await input(page, "Hotline during an outage").fill("+49 800 123");
+  for (const verb of ["Disable", "Enable"]) {
+    await action(page, account, verb);
+    await input(dialog, "Reason, for the audit log").fill("Maintenance");
+    await submit(page, verb);
+    await expect(page.getByText("This channel is disabled.")).toBeVisible({ visible: verb === "Disable" });
+  }
+  await save(page);
+  await button(page, "Test").click();
+  await expect(dialog.getByRole("listitem")).toHaveText([/Reached in/, /Reached in/, /Reached in/]);
+  await input(dialog, "Recipient of a test message").fill("me");
+  await page.keyboard.press("Enter");
+  await expect(dialog).toContainText("Test message accepted");
+  await expectAccessible(page, "channels-test");
+  await page.keyboard.press("Escape");
+
+  const body = JSON.stringify({ events: [{ type: "message", junk: HOSTILE + "x".repeat(60_000) }] });
+  const timestamp = String(Math.floor(Date.now() / 1000));
+  const headers = { "webhook-id": "1", "webhook-timestamp": timestamp, "webhook-signature": signature(secret, "1", timestamp, body) };
+  expect((await fetch(`${cluster.url}/channels/${account}`, { method: "POST", headers, body })).status).toBe(200);
+  await action(page, account, "Rejected messages");
+  await action(page, "", "View the raw text");
+  const raw = dialog.getByRole("region", { name: "Raw text" });
+  await expect(raw).toContainText("<script>alert(1)</script> javascript:alert(1) \\u{202e}gpj.exe");
+  expect(await raw.evaluate((element) => element.scrollWidth - element.clientWidth)).toBe(0);
+  await expectAccessible(page, "channels-rejected");
+  await page.keyboard.press("Escape");
+  await action(page, "", "Remove");
+  await submit(page, "Remove");
+  await expect(page.getByText("No rejected messages")).toBeVisible();
+
+  await open(page, "Channels");
+  const row = page.getByRole("row", { name: new RegExp(`^${account}`) });
+  await expect(row).toContainText(/Inbox.*custom.*Up/s);
+  await expectAccessible(page, "channels-list");
+  await action(page, account, "Disconnect");
+  await submit(page, "Disconnect");
+  await expect(row).toContainText("No adapter");
+});
+
+test("an admin sets up a hotline, callbacks, attachments and the CRM", async ({ page, cluster, team, ended }) => {
+  const { api } = cluster;
+  const [voice, mailbox] = await addAccounts(cluster, team, { phone: "voice", mail: "email" });
+  await api("ChannelService/SetChannel", { requestId: newId(), account: mailbox, settings: { adapter: "simulated" } });
+  const dialog = page.getByRole("dialog");
+  await signIn(page, cluster.url, "admin", "/settings/hotlines");
+  await button(page, "Add a hotline").click();
+  await input(dialog, "Channel account").selectOption(voice);
+  await submit(page, "Next");
+  await input(page, "Dialed number").fill("+498001234567");
+  await input(page, "Allowed sources").fill("203.0.113.0/24");
+  await button(page, "Add a PBX").click();
+  await input(page, "Site 1").selectOption("fra");
+  await input(page, "SIP URI 1").fill("sip:support@pbx.example.com");
+  await button(page, "Save").click();
+  await expect(page.getByRole("alert")).toContainText("is not a SIP URI with an IP address");
+  await input(page, "SIP URI 1").fill("sip:support@127.0.0.1:5999");
+  await save(page);
+  await expect(page.getByRole("region", { name: "Status" }).getByRole("listitem")).toHaveText([/Frankfurt.*Not checked/s]);
+  await expectAccessible(page, "channels-hotline");
+  await open(page, "Hotlines");
+  await action(page, voice, "Remove");
+  await submit(page, "Remove");
+  await expect(page.getByText("Nothing here yet")).toBeVisible();
+
+  await open(page, "Callbacks");
+  await page.getByRole("link", { name: team.account }).click();
+  await input(page, "Offer a phone call").check();
+  await input(page, "Mailbox for replies").selectOption(mailbox);
+  await save(page);
+  await expectAccessible(page, "channels-callbacks");
+  expect((await api("CallbackService/GetCallbackSettings", { account: team.account })).settings).toEqual({ phone: true, emailAccount: mailbox });
+
+  await open(page, "Attachments");
+  await input(page, "Largest file in MB").fill("2.5");
+  // The cluster refuses a type that it does not know.
+  for (const type of await page.getByRole("checkbox").all()) await type.check();
+  await save(page);
+  await expectAccessible(page, "channels-attachments");
+  expect((await api("AttachmentService/GetAttachmentSettings")).settings.sizeBytesMax).toBe("2621440");
+
+  let secret = "";
+  const url = await startPeer(ended, (isSignedWith) => (isSignedWith(secret) ? { orders: [{ id: "A-17" }] } : 401));
+  await open(page, "CRM");
+  await button(page, "Add an endpoint").click();
+  await input(dialog, "URL").fill(url);
+  await input(dialog, "Signing secret").fill("hunter2");
+  await button(dialog, "Save").click();
+  await expect(dialog.getByRole("alert")).toContainText("must be whsec_");
+  await expectAccessible(page, "channels-crm");
+  await input(dialog, "Signing secret").fill("");
+  await button(dialog, "Save").click();
+  secret = await dialog.getByRole("code").textContent();
+  await page.keyboard.press("Escape");
+  const { customerId } = await api("CustomerService/CreateCustomer", { requestId: newId(), identities: [{ account: team.account, address: "jo" }] });
+  await expect.poll(() => api("CustomerService/GetCrmRecords", { customerId })).toMatchObject({ orders: [{ id: "A-17" }] });
+
+  await open(page, "Channel types");
+  await button(page, "Add a channel type").click();
+  await input(page, "ID").fill("kiosk");
+  await input(page, "Anonymous visitors").selectOption("Allowed");
+  await button(page, "Review changes").click();
+  await submit(page, "Apply");
+  await expect(page.getByRole("row", { name: /^kiosk/ })).toContainText("Allowed");
+  expect((await api("ClusterService/GetRoutingConfig")).toml).toMatch(/\[channel\.kiosk\]\s+anonymous_visitors = true/);
+});
