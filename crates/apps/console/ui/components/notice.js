@@ -18,14 +18,20 @@ function headline({ kind, downChannel, resolvedWallMs }, lang) {
   return t(kind === "INCIDENT_KIND_PLANNED_PEAK" ? "peak" : kind === "INCIDENT_KIND_TECHNICAL_FAULT" ? "fault" : "notice", {}, lang);
 }
 
-/** Names the expected end in the reader's time zone. A time that has passed is omitted. @param {number} wallMs @param {Language} lang */
+/**
+ * Names the expected end in the reader's time zone. A time that has passed is omitted.
+ * @param {number} wallMs @param {Language} lang
+ */
 function recovery(wallMs, lang) {
   if (wallMs < connection.now()) return "";
   const isToday = new Date(wallMs).toDateString() === new Date(connection.now()).toDateString();
   return t("recovery", { time: (isToday ? time : dateTime)(wallMs, { timeZoneName: "short" }, lang) }, lang);
 }
 
-/** Returns what the customer can do and expect while the incident is open. @param {incidents.CustomerNotice} notice @param {Language} lang */
+/**
+ * Returns what the customer can do and expect while the incident is open.
+ * @param {incidents.CustomerNotice} notice @param {Language} lang
+ */
 function advice({ workaround, alternatives, askToReturnLater, hotline, expectedRecoveryWallMs }, lang) {
   const names = alternatives.map(({ displayName, publicAddress }) =>
     (displayName || t("webChat", {}, lang)) + (publicAddress && ` (${publicAddress})`));

@@ -17,6 +17,9 @@ import { Translations } from "./scripts.js";
 
 const FOLLOW_UP_TONES = { FOLLOW_UP_STATE_PENDING: "neutral", FOLLOW_UP_STATE_SENT: "ok", FOLLOW_UP_STATE_UNREACHABLE: "warn" };
 
+/** @param {incidents.FollowUpState} state */
+const followUpBadge = (state) => (state === "FOLLOW_UP_STATE_UNSPECIFIED" ? "" : badge(t(state), FOLLOW_UP_TONES[state]));
+
 /** Says how many customers the follow-up goes to. @param {{incidentId: string}} props */
 function Audience({ incidentId }) {
   const query = useQuery((signal) => connection.call("IncidentService/GetIncidentReview", { incidentId }, { signal }), [incidentId]);
@@ -35,7 +38,10 @@ export function showFollowUpForm(incidentId, onSent) {
     wide: true,
     intro: html`<${Audience} incidentId=${incidentId} />`,
     initial: /** @type {incidents.FollowUp} */ ({ texts: {}, compensation: "" }),
-    fields: [...textFields(2_048), field("compensation", t("compensation"), { hint: t("compensationHint"), attributes: { maxlength: 256 } })],
+    fields: [
+      ...textFields(2_048),
+      field("compensation", t("compensation"), { hint: t("compensationHint"), attributes: { maxlength: 256 } }),
+    ],
     async submit(followUp) {
       requireText(followUp.texts);
       await connection.call("IncidentService/SendFollowUp", { requestId: newId(), incidentId, followUp });
@@ -71,7 +77,7 @@ export function Affected({ incident }) {
       columns: [
         [t("customer"), ({ displayName, customer }) => displayName || customer],
         [t("channel"), ({ account }) => account],
-        [t("followUp"), ({ followUp }) => (followUp === "FOLLOW_UP_STATE_UNSPECIFIED" ? "" : badge(t(followUp), FOLLOW_UP_TONES[followUp]))],
+        [t("followUp"), ({ followUp }) => followUpBadge(followUp)],
         [t("compensation"), ({ compensation }) => compensation],
       ],
       empty: { icon: "users", title: t("noAffected") },

@@ -17,20 +17,24 @@ function Banner({ incident, script, language, onInsert }) {
     <div class="grow">
       <p class="row tight sm">
         <strong id=${id} class="clip">${t("scriptFor", { title: titleOf(incident) })}</strong>
-        <span class="soft num">· <a href=${pathOf(incident)}>${incident.incidentId}</a> · ${t("version", { version: script.version })}</span>
+        <span class="soft num">
+          · <a href=${pathOf(incident)}>${incident.incidentId}</a> · ${t("version", { version: script.version })}
+        </span>
       </p>
       <div class=${isExpanded ? "" : "folded"}><${MessageText} text=${text} lang=${lang} /></div>
     </div>
-    <button type="button" class="btn small square ghost" aria-label=${t("wholeScript")} title=${t("wholeScript")} aria-expanded=${isExpanded}
-      onClick=${() => setExpanded(!isExpanded)}>${icon(isExpanded ? "chevron-up" : "chevron-down")}</button>
-    <button type="button" class="btn small" aria-describedby=${id} onClick=${() => onInsert(stripBidiControls(text))}>${t("insertScript")}</button>
+    <button type="button" class="btn small square ghost" aria-label=${t("wholeScript")} title=${t("wholeScript")}
+      aria-expanded=${isExpanded} onClick=${() => setExpanded(!isExpanded)}>${icon(isExpanded ? "chevron-up" : "chevron-down")}</button>
+    <button type="button" class="btn small" aria-describedby=${id}
+      onClick=${() => onInsert(stripBidiControls(text))}>${t("insertScript")}</button>
   </div>`;
 }
 
 /** @param {{conversation: api.ConversationSummary, onInsert: (text: string) => void}} props */
 export function IncidentScripts({ conversation, onInsert }) {
   // The response team receives an incident even if their desk is outside its scope.
-  const isPinned = (/** @type {incidents.Incident} */ it) => isOpen(it) && (!isResponder(it) || covers(detailsOf(it).scope, conversation));
+  const isPinned = (/** @type {incidents.Incident} */ it) =>
+    isOpen(it) && (!isResponder(it) || covers(detailsOf(it).scope, conversation));
   return html`<div class="incident-scripts" aria-live="polite">
     ${deskIncidents.value?.filter(isPinned).map((incident) => incident.script && html`<${Banner} key=${incident.incidentId}
       incident=${incident} script=${incident.script} language=${conversation.language} onInsert=${onInsert} />`)}

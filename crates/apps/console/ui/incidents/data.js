@@ -11,7 +11,8 @@ const REFRESH_MS = 3_000;
 /** The incidents that are not resolved, worst first. */
 export function useActiveIncidents() {
   return useQuery(async (signal) => {
-    const pages = await allPages((pageToken) => connection.call("IncidentService/ListIncidents", { activeOnly: true, pageToken }, { signal }));
+    const pages = await allPages((pageToken) =>
+      connection.call("IncidentService/ListIncidents", { activeOnly: true, pageToken }, { signal }));
     return worstFirst(pages.flatMap((page) => page.incidents));
   }, [], REFRESH_MS);
 }

@@ -42,7 +42,8 @@ function showResolveForm({ incident, reload }) {
     submitLabel: t(isOpen(incident) ? "resolve" : "dismiss"),
     initial: { resolution: "" },
     fields: [field("resolution", t(isOpen(incident) ? "resolution" : "reason"), { kind: "textarea", attributes: { maxlength: 4_096 } })],
-    submit: ({ resolution }) => connection.call("IncidentService/ResolveIncident", { requestId: newId(), incidentId, resolution }).then(reload),
+    submit: ({ resolution }) =>
+      connection.call("IncidentService/ResolveIncident", { requestId: newId(), incidentId, resolution }).then(reload),
   });
 }
 

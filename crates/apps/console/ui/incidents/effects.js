@@ -15,7 +15,8 @@ const QUEUES_MAX = 16;
 
 /** @param {incidents.Playbook} playbook @returns {Measures} */
 export function measuresOf({ reinforcements, pauseQueues }) {
-  const queuesOf = (/** @type {string} */ pool) => [...new Set(reinforcements.flatMap((it) => (it.pools.includes(pool) ? it.queues : [])))];
+  const queuesOf = (/** @type {string} */ pool) =>
+    [...new Set(reinforcements.flatMap((it) => (it.pools.includes(pool) ? it.queues : [])))];
   return { reserve: queuesOf("reserve"), "back-office": queuesOf("back-office"), outsourcer: queuesOf("outsourcer"), pause: pauseQueues };
 }
 

@@ -13,7 +13,10 @@ const POLL_INTERVAL_MS = 4_000;
 /** Most severe first. Undefined until the first answer. */
 export const deskIncidents = signal(/** @type {incidents.Incident[] | undefined} */ (undefined));
 
-/** Shows a toast for each incident that newly needs the user. @param {incidents.Incident[]} before @param {incidents.Incident[]} after */
+/**
+ * Shows a toast for each incident that newly needs the user.
+ * @param {incidents.Incident[]} before @param {incidents.Incident[]} after
+ */
 function announce(before, after) {
   for (const incident of after.filter(isResponder)) {
     const { incidentId: id, state, openedBy } = incident;

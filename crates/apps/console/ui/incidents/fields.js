@@ -7,7 +7,10 @@ import { t } from "./messages.js";
 import { KINDS, LANGUAGE_TAGS, SEVERITIES } from "./model.js";
 
 /** @typedef {import("../settings/kit/draft.js").Option} Option */
-/** The details, with a notice that is kept while it is switched off. @typedef {incidents.IncidentDetails & {hasNotice: boolean}} Values */
+/**
+ * The details, with a notice that is kept while it is switched off.
+ * @typedef {incidents.IncidentDetails & {hasNotice: boolean}} Values
+ */
 
 /** Formats a moment for a `datetime-local` control, in the browser's time zone. @param {number} wallMs */
 function toLocalInput(wallMs) {
@@ -26,8 +29,9 @@ function timeField(base, path, label, hint) {
 }
 
 export function summaryFields() {
+  const attributes = { name: "title", required: true, maxlength: 256, pattern: ".*\\S.*" };
   return [
-    field("title", t("title"), { hint: t("titleHint"), attributes: { required: true, maxlength: 256, pattern: ".*\\S.*", name: "title" } }),
+    field("title", t("title"), { hint: t("titleHint"), attributes }),
     field("kind", t("kind"), { options: KINDS.map((kind) => [kind, t(kind)]) }),
     field("severity", t("severity"), { options: SEVERITIES.map((severity) => [severity, t(severity)]) }),
     field("description", t("description"), { kind: "textarea", attributes: { maxlength: 4_096 } }),

@@ -45,7 +45,10 @@ function submitLabel(details, incident) {
   return t(incident && isReported(incident) ? "confirmAndOpen" : "openIncident");
 }
 
-/** Lists supervisors and admins, and finds any other colleague by name. @param {{spec: FieldSpec, draft: import("../settings/kit/draft.js").Draft}} props */
+/**
+ * Lists supervisors and admins, and finds any other colleague by name.
+ * @param {{spec: FieldSpec, draft: import("../settings/kit/draft.js").Draft}} props
+ */
 function Responders({ spec, draft }) {
   const [search, setSearch] = useState("");
   const query = search.trim();
@@ -118,7 +121,8 @@ function Form({ incident, choices, save }) {
 
 export function NewIncident() {
   /** @param {incidents.IncidentDetails} details */
-  const save = async (details) => navigate(pathOf(await connection.call("IncidentService/OpenIncident", { requestId: newId(), details })));
+  const save = async (details) =>
+    navigate(pathOf(await connection.call("IncidentService/OpenIncident", { requestId: newId(), details })));
   return html`<${Page} title=${t(canManage() ? "newIncident" : "reportIncident")} parent=${listLink()}>
     ${whenLoaded(useChoices(), (choices) => html`<${Form} choices=${choices} save=${save} />`)}
   <//>`;
@@ -130,8 +134,9 @@ export function EditIncident({ id }) {
   const incident = query.data?.incident;
   /** @param {incidents.IncidentDetails} details */
   async function save(details) {
+    const request = { requestId: newId(), incidentId: id, details, revision: incident?.revision };
     try {
-      await connection.call("IncidentService/UpdateIncident", { requestId: newId(), incidentId: id, details, revision: incident?.revision });
+      await connection.call("IncidentService/UpdateIncident", request);
     } catch (error) {
       if (!(error instanceof ApiError && error.reason === "CONFLICT")) throw error;
       query.reload();

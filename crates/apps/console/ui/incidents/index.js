@@ -41,5 +41,7 @@ export function Screen() {
     return () => showDialog();
   }, [path]);
   // The class `settings` styles the tables, forms and dialogs of `settings/kit`.
-  return html`<main ref=${root} class="settings incidents"><${CurrentPage} key=${path} id=${id} action=${action} /><${CurrentDialog} /></main>`;
+  return html`<main ref=${root} class="settings incidents">
+    <${CurrentPage} key=${path} id=${id} action=${action} /><${CurrentDialog} />
+  </main>`;
 }

@@ -17,7 +17,8 @@ import { kindText, severityBadge, stateOf } from "./parts.js";
 /** @param {{incident: incidents.Incident, isGone: boolean}} props */
 function ActiveRow({ incident, isGone }) {
   const { notice, scope } = detailsOf(incident);
-  const { tone, symbol, text } = isGone ? { tone: "ok", symbol: /** @type {const} */ ("circle-check"), text: t("resolved") } : stateOf(incident);
+  const ended = /** @type {const} */ ({ tone: "ok", symbol: "circle-check", text: t("resolved") });
+  const { tone, symbol, text } = isGone ? ended : stateOf(incident);
   return html`<li><a class="row" href=${pathOf(incident)}>
     <span class="tile ${tone}">${icon(symbol)}</span>
     <div class="grow">
@@ -35,7 +36,9 @@ function ActiveRow({ incident, isGone }) {
 /** @param {{incidents: incidents.Incident[]}} props */
 function Active({ incidents }) {
   const { rows, container } = useSteadyRows(incidents, ({ incidentId }) => incidentId);
-  if (rows.length === 0) return html`<div class="card"><${Empty} icon="circle-check" tone="ok" title=${t("noActive")} text=${t("noActiveText")} /></div>`;
+  if (rows.length === 0) {
+    return html`<div class="card"><${Empty} icon="circle-check" tone="ok" title=${t("noActive")} text=${t("noActiveText")} /></div>`;
+  }
   return html`<ul class="card active" aria-label=${t("active")} ...${container}>
     ${rows.map(({ key, row, isGone }) => html`<${ActiveRow} key=${key} incident=${row} isGone=${isGone} />`)}
   </ul>`;
@@ -43,7 +46,10 @@ function Active({ incidents }) {
 
 function Resolved() {
   const rowsOf = (/** @type {incidents.ListIncidentsResponse} */ page) => page.incidents.filter(isResolved);
-  const { query, footer } = usePages((pageToken, signal) => connection.call("IncidentService/ListIncidents", { pageToken }, { signal }), rowsOf);
+  const { query, footer } = usePages(
+    (pageToken, signal) => connection.call("IncidentService/ListIncidents", { pageToken }, { signal }),
+    rowsOf,
+  );
   useRefresh(query);
   return whenLoaded(query, (page) => list({
     label: t("resolvedIncidents"),
@@ -66,7 +72,9 @@ function Resolved() {
 
 export function IncidentList() {
   const active = useActiveIncidents();
-  const actions = html`<a class="btn ghost" href="${connection.url.value}/status" target="_blank">${icon("external-link")}${t("statusPage")}</a>
+  const actions = html`<a class="btn ghost" href="${connection.url.value}/status" target="_blank">
+      ${icon("external-link")}${t("statusPage")}
+    </a>
     ${canManage() && html`<a class="btn" href="/incidents/playbooks">${icon("zap")}${t("playbooks")}</a>`}
     <a class="btn primary" href="/incidents/new">${icon("plus")}${t(canManage() ? "newIncident" : "reportIncident")}</a>`;
   return html`<${Page} title=${t("incidents")} actions=${actions}>

@@ -70,7 +70,10 @@ export function worstFirst(incidents) {
   return incidents.toSorted((a, b) => rank(b) - rank(a));
 }
 
-/** Returns the text in a language, or else in the language that the cluster falls back to. @param {Record<string, string>} texts @param {Language} wanted */
+/**
+ * Returns the text in a language, or else in the language that the cluster falls back to.
+ * @param {Record<string, string>} texts @param {Language} wanted
+ */
 export function pickText(texts, wanted) {
   const lang = [wanted, ...LANGUAGE_TAGS].find((tag) => texts[tag]) ?? wanted;
   return { lang, text: texts[lang] ?? "" };

@@ -47,7 +47,9 @@ export function PlaybookCard({ incident, playbook, reload }) {
     ${applied && html`<button type="button" class="btn small" onClick=${undo}>${t("undo")}</button>`}
     <button type="button" class="btn small" onClick=${choose}>${t(applied ? "replace" : "applyPlaybook")}</button>`;
   return html`<${Card} title=${t("playbook")} actions=${actions}>
-    <p class="wrap ${name ? "medium" : "muted"}">${name ? t(applied ? "playbookInEffect" : "playbookPlanned", { name }) : t("noPlaybook")}</p>
+    <p class="wrap ${name ? "medium" : "muted"}">
+      ${name ? t(applied ? "playbookInEffect" : "playbookPlanned", { name }) : t("noPlaybook")}
+    </p>
     ${playbook && html`<${Effects} playbook=${playbook} />`}
   <//>`;
 }

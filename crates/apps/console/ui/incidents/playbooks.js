@@ -21,9 +21,14 @@ import { Card, listLink } from "./parts.js";
 /** @typedef {import("./effects.js").Measures} Measures */
 
 /** @type {incidents.Playbook} */
-const BLANK = { name: "", description: "", reinforcements: [], pauseQueues: [], offerCallbacks: false, askToReturnLater: false, revision: "0" };
+const BLANK = {
+  name: "", description: "", reinforcements: [], pauseQueues: [], offerCallbacks: false, askToReturnLater: false, revision: "0",
+};
 
-/** A checkbox for each queue and measure. @param {{queues: string[], measures: Measures, onChange: (measures: Measures) => void}} props */
+/**
+ * A checkbox for each queue and measure.
+ * @param {{queues: string[], measures: Measures, onChange: (measures: Measures) => void}} props
+ */
 function MeasureTable({ queues, measures, onChange }) {
   /** @param {string} queue @param {import("./effects.js").Measure} measure */
   function cell(queue, measure) {
@@ -33,7 +38,9 @@ function MeasureTable({ queues, measures, onChange }) {
       onChange=${() => onChange({ ...measures, [measure]: next })} /></label></td>`;
   }
   return html`<div class="measures"><table class="table">
-    <thead><tr><th scope="col">${t("queue")}</th>${MEASURES.map((measure) => html`<th scope="col">${t(`measure-${measure}`)}</th>`)}</tr></thead>
+    <thead><tr>
+      <th scope="col">${t("queue")}</th>${MEASURES.map((measure) => html`<th scope="col">${t(`measure-${measure}`)}</th>`)}
+    </tr></thead>
     <tbody>${queues.map((queue) => html`<tr key=${queue}>
       <th scope="row"><span class="cell">${queue}</span></th>${MEASURES.map((measure) => cell(queue, measure))}
     </tr>`)}</tbody>
@@ -49,7 +56,10 @@ function Editor({ playbook, queues, reload, onClose }) {
     field("name", t("name"), { hint: t("nameHint"), attributes: name, when: () => isNew }),
     field("description", t("description"), { attributes: { maxlength: 1_024 } }),
   ];
-  const flags = [field("offerCallbacks", t("offerCallbacks"), { kind: "flag" }), field("askToReturnLater", t("askToReturnLater"), { kind: "flag" })];
+  const flags = [
+    field("offerCallbacks", t("offerCallbacks"), { kind: "flag" }),
+    field("askToReturnLater", t("askToReturnLater"), { kind: "flag" }),
+  ];
   const draft = useDraft(playbook, [...texts, ...flags]);
   async function submit() {
     const request = { requestId: newId(), playbook: { ...draft.values, ...fromMeasures(measures) } };
@@ -82,7 +92,9 @@ export function Playbooks() {
       { label: t("edit"), icon: "pencil", onSelect: () => edit(playbook) },
       { label: t("delete"), icon: "trash-2", onSelect: () => remove(name) },
     ];
-    const menu = html`<${Menu} class="btn small square ghost" label=${settings("actionsFor", { name })} items=${items}>${icon("ellipsis")}<//>`;
+    const menu = html`<${Menu} class="btn small square ghost" label=${settings("actionsFor", { name })} items=${items}>
+      ${icon("ellipsis")}
+    <//>`;
     return html`<${Card} key=${name} title=${name} actions=${menu}>
       ${description && html`<p class="soft wrap">${plain(description)}</p>`}<${Effects} playbook=${playbook} />
     <//>`;

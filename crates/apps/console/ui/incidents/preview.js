@@ -10,7 +10,10 @@ import { LanguageSwitch } from "./parts.js";
 /** @typedef {import("../lib/i18n.js").Language} Language */
 /** @typedef {{details: incidents.IncidentDetails, incident?: incidents.Incident, playbook?: incidents.Playbook}} Subject */
 
-/** Derives the notice as the cluster does, apart from a failed channel's name and fallbacks. @param {Subject} subject @param {Language} lang */
+/**
+ * Derives the notice as the cluster does, apart from a failed channel's name and fallbacks.
+ * @param {Subject} subject @param {Language} lang
+ */
 function customerNotice({ details, incident, playbook }, lang) {
   const { offerCallbacks = false, askToReturnLater = false } = playbook ?? {};
   const notice = details.notice ?? (offerCallbacks || askToReturnLater ? BLANK_NOTICE : undefined);

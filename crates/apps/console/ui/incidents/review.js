@@ -25,9 +25,11 @@ async function exportReview(incidentId) {
 /** @param {{impact: incidents.Impact}} props */
 function Figures({ impact }) {
   /** @param {string} label @param {string} value @param {string} [share] */
-  const figure = (label, value, share) => html`<div><dt>${label}</dt><dd class="num">${value} ${share && html`<small>${share}</small>`}</dd></div>`;
+  const figure = (label, value, share) =>
+    html`<div><dt>${label}</dt><dd class="num">${value} ${share && html`<small>${share}</small>`}</dd></div>`;
   /** @param {string} label @param {Int64} count */
-  const part = (label, count) => figure(label, number(count), Number(count) > 0 ? percent(Number(count) / Number(impact.customers)) : "");
+  const part = (label, count) =>
+    figure(label, number(count), Number(count) > 0 ? percent(Number(count) / Number(impact.customers)) : "");
   return html`<dl class="impact">
     ${figure(t("duration"), duration(impact.durationMs))}${figure(t("affectedCustomers"), number(impact.customers))}
     ${part(t("abandoned"), impact.abandoned)}${part(t("moved"), impact.moved)}${part(t("followUpsSent"), impact.followUpsSent)}

@@ -31,7 +31,8 @@ function Version({ incident, script: { version, texts, author, approvedBy }, rel
     intro: html`<${Translations} texts=${texts} />`,
     initial: {},
     fields: [],
-    submit: () => connection.call("IncidentService/ApproveScript", { requestId: newId(), incidentId: incident.incidentId, version }).then(reload),
+    submit: () =>
+      connection.call("IncidentService/ApproveScript", { requestId: newId(), incidentId: incident.incidentId, version }).then(reload),
   });
   const people = [t("writtenBy", { name: authorName(author) }), approvedBy && t("approvedBy", { name: authorName(approvedBy) })];
   return html`<li class="script ${isCurrent ? "current" : ""}">

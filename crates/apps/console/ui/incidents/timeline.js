@@ -64,7 +64,8 @@ function NoteForm({ incidentId, onAdded }) {
     onAdded();
   }
   return html`<form class="note-form" onSubmit=${submit}>
-    <${Field} as="textarea" label=${t("internalNote")} rows="2" dir="auto" maxlength="4096" placeholder=${t("notePlaceholder")} value=${draft}
+    <${Field} as="textarea" label=${t("internalNote")} rows="2" dir="auto" maxlength="4096"
+      placeholder=${t("notePlaceholder")} value=${draft}
       onInput=${(/** @type {{currentTarget: HTMLTextAreaElement}} */ event) => setDraft(event.currentTarget.value)} />
     <button class="btn" aria-busy=${action.busy}>${t("addNote")}</button>
     <${ErrorBanner} error=${action.error} />

@@ -28,7 +28,9 @@ export function ChannelRow({ channels = [], isStale }) {
       ${displayName && html`<span class="muted sm clip">${account}</span>`}
       <span class="badge ${TONES[health]}"><span class="dot" />${t(health)}</span>`;
     return html`<li key=${account}>
-      ${hasRole("ROLE_ADMIN") ? html`<a class="row" href=${settingsPath(account)}>${content}</a>` : html`<span class="row">${content}</span>`}
+      ${hasRole("ROLE_ADMIN")
+        ? html`<a class="row" href=${settingsPath(account)}>${content}</a>`
+        : html`<span class="row">${content}</span>`}
     </li>`;
   }
   return connected.length > 0 && html`<section class="card channel-row ${isStale ? "stale" : ""}" aria-label=${t("channels")}>
@@ -41,7 +43,9 @@ function channelAlert({ account, displayName, health, sinceWallMs, sites }, inci
   const critical = health === "CHANNEL_HEALTH_DOWN";
   const failing = critical ? [] : sites.filter((site) => site.health !== "CHANNEL_HEALTH_UP").map(({ site }) => connection.siteName(site));
   const since = Number(sinceWallMs) > 0 && t("since", { time: time(sinceWallMs) });
-  const otherwise = hasRole("ROLE_ADMIN") ? { remedy: t("remedyChannel"), link: settingsPath(account) } : { remedy: incidentText("incidents"), link: "/incidents" };
+  const otherwise = hasRole("ROLE_ADMIN")
+    ? { remedy: t("remedyChannel"), link: settingsPath(account) }
+    : { remedy: incidentText("incidents"), link: "/incidents" };
   return {
     key: `channel/${account}`,
     text: t(critical ? "alertChannelDown" : "alertChannelDegraded", { subject: displayName || account }),
@@ -66,7 +70,10 @@ function incidentAlert(incident) {
   };
 }
 
-/** A failed channel and its incident share one alert. @param {channels.Channel[]} [channels] @param {incidents.Incident[]} [incidents] */
+/**
+ * A failed channel and its incident share one alert.
+ * @param {channels.Channel[]} [channels] @param {incidents.Incident[]} [incidents]
+ */
 export function outageAlerts(channels = [], incidents = []) {
   const open = incidents.filter(isOpen);
   const failing = channels.filter(({ health }) => health === "CHANNEL_HEALTH_DOWN" || health === "CHANNEL_HEALTH_DEGRADED");
