@@ -25,8 +25,8 @@ async function expectNoSidewaysScroll(page) {
   expect(await page.locator("html, .content, .incident-scripts, .tab-panel").evaluateAll(overflow)).toBe(0);
 }
 
-test("an agent's report becomes an incident with a notice, a script, a playbook, a follow-up and a review", async (fixtures) => {
-  const { page: sue, newPerson, cluster, team } = fixtures;
+test("an agent's report becomes an incident, and ends with a follow-up and a review", async ({ page: sue, newPerson, cluster }) => {
+  const team = await createTeam(cluster, { queueOptions: 'pools = ["frontline", "reserve"]' });
   const [ada, visitor] = [await newPerson(), await newPerson({ viewport: { width: 375, height: 700 } })];
   const isPaused = async () => !!(await cluster.api("SupervisorService/GetQueue", { queue: team.queue })).queue.supervisorOverride?.paused;
   await signIn(sue, cluster.url, team.supervisor, "/incidents/playbooks");
@@ -36,10 +36,11 @@ test("an agent's report becomes an incident with a notice, a script, a playbook,
     await sue.getByLabel("Name", { exact: true }).fill("outage");
     await sue.getByLabel("Description").fill("For a failure of the booking system");
     await sue.getByLabel(`${team.queue}: Pause`).check();
+    await sue.getByLabel(`${team.queue}: Add reserve`).check();
     await sue.getByLabel("Ask customers to come back later").check();
     await expectAccessible(sue, "incidents-playbook-editor");
     await submit(sue, "Save");
-    await expect(region(sue, "outage")).toContainText(`Pauses ${team.queue}.`);
+    await expect(region(sue, "outage")).toContainText(`Reserve agents join ${team.queue}.Pauses ${team.queue}.`);
     await expectAccessible(sue, "incidents-playbooks");
   });
 
