@@ -25,24 +25,9 @@ async function expectNoSidewaysScroll(page) {
   expect(await page.locator("html, .content, .incident-scripts, .tab-panel").evaluateAll(overflow)).toBe(0);
 }
 
-test("an agent's report becomes an incident, and ends with a follow-up and a review", async ({ page: sue, newPerson, cluster }) => {
-  const team = await createTeam(cluster, { queueOptions: 'pools = ["frontline", "reserve"]' });
+test("an agent's report becomes an incident with a notice and a script", async ({ page: sue, newPerson, cluster, team }) => {
   const [ada, visitor] = [await newPerson(), await newPerson({ viewport: { width: 375, height: 700 } })];
-  const isPaused = async () => !!(await cluster.api("SupervisorService/GetQueue", { queue: team.queue })).queue.supervisorOverride?.paused;
-  await signIn(sue, cluster.url, team.supervisor, "/incidents/playbooks");
-
-  await test.step("the supervisor prepares a playbook", async () => {
-    await button(sue, "New playbook").click();
-    await sue.getByLabel("Name", { exact: true }).fill("outage");
-    await sue.getByLabel("Description").fill("For a failure of the booking system");
-    await sue.getByLabel(`${team.queue}: Pause`).check();
-    await sue.getByLabel(`${team.queue}: Add reserve`).check();
-    await sue.getByLabel("Ask customers to come back later").check();
-    await expectAccessible(sue, "incidents-playbook-editor");
-    await submit(sue, "Save");
-    await expect(region(sue, "outage")).toContainText(`Reserve agents join ${team.queue}.Pauses ${team.queue}.`);
-    await expectAccessible(sue, "incidents-playbooks");
-  });
+  await signIn(sue, cluster.url, team.supervisor, "/incidents");
 
   await test.step("the agent reports, and customers see nothing yet", async () => {
     await signIn(ada, cluster.url, team.agent, "/incidents");
@@ -92,6 +77,7 @@ test("an agent's report becomes an incident, and ends with a follow-up and a rev
     await ada.getByLabel("Internal note").fill(`${HOSTILE} ${"n".repeat(400)}`);
     await button(ada, "Add note").click();
     await expect(sue.getByRole("tabpanel")).toContainText(SHOWN_LITERALLY);
+    await expectNoSidewaysScroll(sue);
     await openTab(ada, "Script");
     await button(ada, "Propose a script").click();
     await button(ada, "Propose").click();
@@ -123,8 +109,41 @@ test("an agent's report becomes an incident, and ends with a follow-up and a rev
     await expectAccessible(ada, "incidents-desk");
   });
 
+  await test.step("resolving removes the script, the badge and the notice", async () => {
+    await button(sue, "Resolve").click();
+    await submit(sue, "Resolve");
+    await expect(button(ada, "Insert script")).toBeHidden();
+    await expect(railLink(sue)).toHaveText("Incidents");
+    await expect(region(visitor, "Letzte sieben Tage")).toContainText("Umbuchungen sind nicht möglich.");
+    await expect(region(visitor, "Aktuelle Hinweise")).toBeHidden();
+  });
+});
+
+test("a supervisor applies a playbook, resolves the incident, follows up and exports the review", async ({ page: sue, cluster }) => {
+  const team = await createTeam(cluster, { queueOptions: 'pools = ["frontline", "reserve"]' });
+  const isPaused = async () => !!(await cluster.api("SupervisorService/GetQueue", { queue: team.queue })).queue.supervisorOverride?.paused;
+  await signIn(sue, cluster.url, team.supervisor, "/incidents/playbooks");
+
+  await test.step("the supervisor prepares a playbook", async () => {
+    await button(sue, "New playbook").click();
+    await sue.getByLabel("Name", { exact: true }).fill("outage");
+    await sue.getByLabel("Description").fill("For a failure of the booking system");
+    await sue.getByLabel(`${team.queue}: Pause`).check();
+    await sue.getByLabel(`${team.queue}: Add reserve`).check();
+    await sue.getByLabel("Ask customers to come back later").check();
+    await expectAccessible(sue, "incidents-playbook-editor");
+    await submit(sue, "Save");
+    await expect(region(sue, "outage")).toContainText(`Reserve agents join ${team.queue}.Pauses ${team.queue}.`);
+    await expectAccessible(sue, "incidents-playbooks");
+  });
+
   await test.step("the playbook is applied, undone and applied again", async () => {
-    await openTab(sue, "Timeline");
+    await railLink(sue).click();
+    await link(sue, "New incident").click();
+    await sue.getByLabel("Title").fill("Refunds are late");
+    await sue.getByRole("group", { name: "Channels" }).getByLabel(team.account).check();
+    await button(sue, "Open incident").click();
+    await team.openConversation("Where is my refund?", "Li Wei");
     await button(sue, "Apply playbook").click();
     await expect(sue.getByRole("dialog")).toContainText(`Pauses ${team.queue}.`);
     await expectAccessible(sue, "incidents-apply");
@@ -141,16 +160,12 @@ test("an agent's report becomes an incident, and ends with a follow-up and a rev
     await expectAccessible(sue, "incidents-open");
   });
 
-  await test.step("resolving ends everything, and the follow-up and the review remain", async () => {
+  await test.step("resolving undoes the playbook, and the follow-up and the review remain", async () => {
     await button(sue, "Resolve").click();
     await expect(sue.getByRole("dialog")).toContainText("The playbook outage is undone.");
     await sue.getByLabel("What was done").fill("The vendor restored the database.");
     await submit(sue, "Resolve");
     await expect.poll(isPaused).toBe(false);
-    await expect(button(ada, "Insert script")).toBeHidden();
-    await expect(railLink(sue)).toHaveText("Incidents");
-    await expect(region(visitor, "Letzte sieben Tage")).toContainText("Umbuchungen sind nicht möglich.");
-    await expect(region(visitor, "Aktuelle Hinweise")).toBeHidden();
 
     await button(sue, "Send follow-up").click();
     await expect(sue.getByRole("dialog")).toContainText("This goes to 1 affected customer.");

@@ -105,8 +105,8 @@ function Side({ incident, reload }) {
   const playbook = playbooks?.find(({ name }) => name === details.playbook);
   return html`<div class="stack">
     <${Card} title=${t("details")}><${Facts} incident=${incident} /><//>
-    <${Card} title=${t("customerNotice")}><${NoticePreview} ...${{ details, incident, playbook, lang }} onLanguage=${setLang} /><//>
     ${!isResolved(incident) && html`<${PlaybookCard} incident=${incident} playbook=${playbook} reload=${reload} />`}
+    <${Card} title=${t("customerNotice")}><${NoticePreview} ...${{ details, incident, playbook, lang }} onLanguage=${setLang} /><//>
   </div>`;
 }
 
