@@ -49,11 +49,12 @@ impl Attachments {
     }
 
     /// Copies a file until enough sites have it, and returns all holders. `kept` have it already.
+    /// `content` has the bytes, and whether an anonymous visitor is uploading them.
     pub(crate) async fn replicate(
         &self,
         file: &File,
         residency: &Residency,
-        bytes: &Bytes,
+        content: (&Bytes, bool),
         kept: &[ClusterNode],
     ) -> Result<Vec<String>, Refusal> {
         let mut candidates = self.nodes_within(residency);
@@ -76,7 +77,7 @@ impl Attachments {
                 let problem = "too few sites can store the file";
                 let node = candidates.remove(next.ok_or_else(|| unavailable(problem))?);
                 sites.insert(node.site.clone());
-                sending.push(async move { (self.send(&node.name, file, bytes).await, node) });
+                sending.push(async move { (self.send(&node.name, file, content).await, node) });
             }
             match sending.next().await {
                 Some((Ok(()), node)) => holders.push(node.name),
@@ -90,7 +91,12 @@ impl Attachments {
         }
     }
 
-    async fn send(&self, node: &str, file: &File, bytes: &Bytes) -> Result<(), Refusal> {
+    async fn send(
+        &self,
+        node: &str,
+        file: &File,
+        (bytes, is_anonymous): (&Bytes, bool),
+    ) -> Result<(), Refusal> {
         let transfer = self.context.env.random.next_u64();
         for offset in (0..bytes.len()).step_by(CHUNK_BYTES) {
             let data = bytes.slice(offset..bytes.len().min(offset + CHUNK_BYTES));
@@ -100,6 +106,7 @@ impl Attachments {
                 offset: offset as u64,
                 data,
                 sha256: file.sha256.clone(),
+                is_anonymous,
             };
             self.call(node, Operation::Write(chunk)).await?;
         }

@@ -125,7 +125,10 @@ impl Attachments {
         let mut file = self.reserve(cell, &new, grant.is_anonymous).await?;
         match file.in_bucket {
             true => self.bucket.put(&file.blob, bytes).await?,
-            false => file.holders = self.replicate(&file, &residency, &bytes, &[]).await?,
+            false => {
+                let content = (&bytes, grant.is_anonymous);
+                file.holders = self.replicate(&file, &residency, content, &[]).await?;
+            }
         }
         file.is_unclaimed = grant.is_unclaimed;
         self.complete(cell, &file).await?;
@@ -151,7 +154,7 @@ impl Attachments {
                 let message = "the customer has reached the limit for stored files";
                 return Err(refusal(ErrorReason::NotAllowed, message));
             }
-            if new.is_unclaimed {
+            if new.is_unclaimed && is_anonymous {
                 let scan = Scan::prefix(File::KIND, Order::IndexKey, UNCLAIMED);
                 let all = store.scan::<File>(cell, scan).await?.items;
                 if !Quota::CELL_UNCLAIMED.admits(all.iter(), new) {

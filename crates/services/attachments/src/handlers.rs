@@ -55,10 +55,15 @@ impl Attachments {
         let caller = principal(call)?;
         validate::max_bytes("name", &request.name, content::NAME_BYTES_MAX)?;
         let is_customer = caller.role() == Role::Customer;
-        let is_unclaimed = is_customer && request.conversation_id.is_empty();
+        // A token from a resume link reaches only its conversation.
+        let conversation_id = match request.conversation_id.is_empty() {
+            true => &caller.conversation_id,
+            false => &request.conversation_id,
+        };
+        let is_unclaimed = is_customer && conversation_id.is_empty();
         let owner = match is_unclaimed {
             true => customer(caller),
-            false => owner_of(&self.writable(&request.conversation_id, call).await?),
+            false => owner_of(&self.writable(conversation_id, call).await?),
         };
         self.settings()?.check_size(request.size_bytes)?;
         let path = self.sign(&Grant {
@@ -85,11 +90,14 @@ impl Attachments {
         if file.is_unclaimed {
             self.claim(cell, &owner.hash).await?;
         }
+        let caller = principal(call)?;
+        let is_customer = caller.role() == Role::Customer;
         let path = self.sign(&Grant {
             owner: Some(owner),
             expires_wall_ms: self.now_ms() + PATH_MS,
             attachment_id: file.sha256,
-            is_customer: principal(call)?.role() == Role::Customer,
+            is_customer,
+            is_anonymous: is_customer && !caller.verified,
             ..Grant::default()
         });
         Ok(v1::GetDownloadResponse { path })

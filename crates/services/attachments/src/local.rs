@@ -137,7 +137,7 @@ impl LocalFiles {
         }
         let mut create = CreateMode::Never;
         if chunk.offset == 0 {
-            self.admit(name, size).await?;
+            self.admit(name, size, chunk.is_anonymous).await?;
             create = CreateMode::IfMissing;
         }
         let file = disk.open(&path, options(create)).await?;
@@ -160,7 +160,7 @@ impl LocalFiles {
     }
 
     /// Counts a new file against the quota, if it fits and leaves the reserve free.
-    async fn admit(&self, name: &str, size: u64) -> io::Result<()> {
+    async fn admit(&self, name: &str, size: u64, is_anonymous: bool) -> io::Result<()> {
         let full = |why: &str| Err(io::Error::new(io::ErrorKind::StorageFull, why));
         self.env.disk.create_dir_all(&self.dir).await?;
         if self.env.disk.free_space(&self.dir).await? < self.reserved_bytes + size {
@@ -169,6 +169,11 @@ impl LocalFiles {
         let mut listing = self.listing().await?.lock();
         if listing.used_bytes + size > self.quota_bytes {
             return full("the files have reached attachments.local_quota_mib");
+        }
+        if is_anonymous && listing.used_bytes + size > self.quota_bytes / 4 * 3 {
+            return full(
+                "the last quarter of attachments.local_quota_mib is not for anonymous visitors",
+            );
         }
         listing.insert(name);
         Ok(())

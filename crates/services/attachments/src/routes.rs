@@ -36,11 +36,11 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The size of the pieces in which a download is handed to the connection.
 const PIECE_BYTES: usize = 64 * 1024;
 
-/// The budgets of the transfers. Customers cannot use up that of the staff, and uploads cannot use
-/// up that of downloads.
+/// The budgets of the transfers. Anonymous visitors, verified customers and staff cannot use up each
+/// other's.
 pub(crate) struct Transfers {
-    customer_uploads: Arc<Semaphore>,
-    customer_downloads: Arc<Semaphore>,
+    anonymous: Arc<Semaphore>,
+    verified: Arc<Semaphore>,
     others: Arc<Semaphore>,
 }
 
@@ -48,18 +48,22 @@ impl Default for Transfers {
     fn default() -> Self {
         let budget = || Arc::new(Semaphore::new(BUDGET_MIB));
         Self {
-            customer_uploads: budget(),
-            customer_downloads: budget(),
+            anonymous: budget(),
+            verified: budget(),
             others: budget(),
         }
     }
 }
 
 impl Transfers {
-    async fn admit(&self, grant: &Grant, bytes: u64) -> Result<OwnedSemaphorePermit, Refusal> {
-        let budget = match (grant.is_customer, grant.attachment_id.is_empty()) {
-            (true, true) => &self.customer_uploads,
-            (true, false) => &self.customer_downloads,
+    pub(crate) async fn admit(
+        &self,
+        grant: &Grant,
+        bytes: u64,
+    ) -> Result<OwnedSemaphorePermit, Refusal> {
+        let budget = match (grant.is_customer, grant.is_anonymous) {
+            (true, true) => &self.anonymous,
+            (true, false) => &self.verified,
             (false, _) => &self.others,
         };
         let mib = bytes.div_ceil(MIB).clamp(1, BUDGET_MIB as u64) as u32;

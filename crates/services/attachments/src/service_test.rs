@@ -118,6 +118,15 @@ fn owner(customer: &str) -> Address {
     }
 }
 
+fn caller((role, name): (Role, &str)) -> Principal {
+    Principal {
+        role: role.into(),
+        name: name.to_owned(),
+        account: ACCOUNT.to_owned(),
+        ..Principal::default()
+    }
+}
+
 /// Returns a PNG file that takes several chunks.
 fn picture() -> Bytes {
     [&b"\x89PNG\r\n\x1a\n"[..], &vec![7; 600_000]]
@@ -195,13 +204,12 @@ impl Cluster {
     }
 
     async fn call<R: Rpc>(&self, who: (Role, &str), request: R) -> Result<R::Response, Refusal> {
+        self.call_as(caller(who), request).await
+    }
+
+    async fn call_as<R: Rpc>(&self, who: Principal, request: R) -> Result<R::Response, Refusal> {
         let mut call = ForwardCall::new(&request);
-        call.principal = Some(Box::new(Principal {
-            role: who.0.into(),
-            name: who.1.to_owned(),
-            account: ACCOUNT.to_owned(),
-            ..Principal::default()
-        }));
+        call.principal = Some(Box::new(who));
         let handlers = Handlers::new(&[handlers::declare, settings::declare]);
         decode_response(handlers.call(&self.nodes[0], &call).await)
     }
@@ -450,4 +458,65 @@ async fn account_whose_residency_excludes_the_bucket_uses_local_files() {
     cluster.restrict(&["fra", "iad"]);
     cluster.put(0).await.unwrap();
     assert_eq!(cluster.copies().await, [1, 1, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn token_from_a_resume_link_uploads_only_to_its_conversation() {
+    let cluster = Cluster::start();
+    let request = v1::CreateUploadRequest {
+        size_bytes: 1,
+        ..Default::default()
+    };
+    // The engine refuses the conversation to `eve`.
+    for (name, is_allowed) in [("ann", true), ("eve", false)] {
+        let resumed = Principal {
+            conversation_id: CONVERSATION.to_owned(),
+            ..caller((Role::Customer, name))
+        };
+        let created = cluster.call_as(resumed, request.clone()).await;
+        assert_eq!(created.is_ok(), is_allowed);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn anonymous_visitors_leave_disk_space_for_others() {
+    let mut config = config::Config::default();
+    config.attachments.local_quota_mib = 1;
+    let cluster = Cluster::with(config);
+    let text = vec![b'a'; 800 * 1024];
+    let refused = cluster.upload("eve", "", &text).await;
+    assert_eq!(refused["code"], "unavailable");
+    let ann = owner("ann");
+    cluster.nodes[0].put(&ann, "", text.into()).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn anonymous_flood_does_not_stop_a_verified_customer() {
+    let cluster = Cluster::start();
+    let fra = &cluster.nodes[0];
+    let mut writes = service_kit::Transaction::default();
+    writes.put(&crate::stored::File {
+        size_bytes: 256 << 20,
+        is_unclaimed: true,
+        expires_wall_ms: fra.now_ms() + UNCLAIMED_MS,
+        ..Default::default()
+    });
+    fra.context.store.commit(1, writes).await.unwrap();
+    let refused = cluster.upload("eve", "", b"a").await;
+    assert_eq!(refused["code"], "resource_exhausted");
+    let slow = fra
+        .verify(&cluster.upload_path("eve", "", 1).await)
+        .unwrap();
+    let _all = cluster.nodes[1].transfers.admit(&slow, u64::MAX).await;
+
+    let verified = Principal {
+        verified: true,
+        ..caller((Role::Customer, "ann"))
+    };
+    let request = v1::CreateUploadRequest {
+        size_bytes: 1,
+        ..Default::default()
+    };
+    let path = cluster.call_as(verified, request).await.unwrap().path;
+    assert_eq!(cluster.http("PUT", &path, b"a").await.status(), 200);
 }

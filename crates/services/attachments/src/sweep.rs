@@ -135,7 +135,9 @@ impl Attachments {
         } else {
             let bytes = self.local.read(&file.blob, &file.sha256).await;
             let bytes = bytes.map_err(|error| unavailable(&error.to_string()))?;
-            file.holders = self.replicate(&file, &residency, &bytes, &kept).await?;
+            file.holders = self
+                .replicate(&file, &residency, (&bytes, false), &kept)
+                .await?;
         }
         let mut writes = Transaction::default();
         writes.update(found, &file).use_reserve();

@@ -332,3 +332,14 @@ async fn timer_notices_a_missed_end_and_erasure_deletes_the_callback() {
     service.erase(&subject).await.unwrap();
     assert_eq!(service.export(&subject).await.unwrap(), []);
 }
+
+#[tokio::test(start_paused = true)]
+async fn list_names_a_cell_that_does_not_respond() {
+    let fixture = Fixture::new();
+    fixture.memory.groups[2].set_quorum(false);
+    let start = tokio::time::Instant::now();
+    let request = v1::ListCallbacksRequest {};
+    let listed = fixture.call(staff(Role::Admin), &request).await;
+    assert_eq!(listed.unwrap().missing_cells.len(), 1);
+    assert!(start.elapsed() <= requests::limits::CELLS_WAIT);
+}

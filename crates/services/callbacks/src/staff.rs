@@ -4,8 +4,9 @@ use futures::future::join_all;
 use proto_api::v1::{GetConversationRequest, Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::methods::Handlers;
-use requests::validate;
+use requests::{limits, validate};
 use service_kit::{CONTROL_GROUP, Entity as _, Order, Scan, ServiceContext, group_name, principal};
+use tokio::time::timeout;
 
 use crate::lifecycle::OPEN_PREFIX;
 use crate::stored::Callback;
@@ -48,12 +49,13 @@ async fn list(
     let caller = principal(call)?;
     let mut cells = context.store.groups();
     cells.retain(|group| *group != CONTROL_GROUP);
-    let results = join_all(cells.iter().map(|cell| oldest(context, *cell, caller))).await;
+    let read = |cell: &u32| timeout(limits::CELLS_WAIT, oldest(context, *cell, caller));
+    let results = join_all(cells.iter().map(read)).await;
     let mut response = v1::ListCallbacksResponse::default();
     for (cell, result) in cells.into_iter().zip(results) {
         match result {
-            Ok(found) => response.callbacks.extend(found),
-            Err(_) => response.missing_cells.push(group_name(cell)),
+            Ok(Ok(found)) => response.callbacks.extend(found),
+            _ => response.missing_cells.push(group_name(cell)),
         }
     }
     response.callbacks.sort_by_key(|it| it.requested_wall_ms);

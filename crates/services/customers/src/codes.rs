@@ -2,13 +2,18 @@
 
 use std::sync::Arc;
 
-use proto_api::v1::{GetConversationRequest, Refusal};
+use proto_api::v1::transcript_item::Content;
+use proto_api::v1::{
+    ConversationSummary, GetConversationRequest, Refusal, SupervisorServiceGetTranscriptRequest,
+    author,
+};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::field_invalid;
 use requests::methods::Handlers;
 use requests::validate;
-use service_kit::{Address, Entity, Stored, Transaction};
+use service_kit::{Address, Entity, Stored, Transaction, principal};
 
+use crate::access::require_may_verify;
 use crate::contacts::identity_of;
 use crate::model::{address_of, cell_of, hash_of, not_allowed};
 use crate::profiles::require_member;
@@ -19,6 +24,8 @@ const LIFETIME_MS: u64 = 10 * 60 * 1_000;
 const ATTEMPTS_MAX: u32 = 5;
 /// How often one code is sent. There is no new code until it expires.
 const SENDS_MAX: usize = 3;
+/// The number of items at the end of a transcript in which the customer's code is looked for.
+const RECENT_ITEMS: u64 = 50;
 
 impl Entity for Code {
     const KIND: &'static str = "customer_code";
@@ -93,10 +100,37 @@ async fn send(
     Ok(v1::SendVerificationCodeResponse {})
 }
 
+/// Returns true if a recent message from the customer contains the code, with any separators.
+async fn has_written(
+    service: &Service,
+    conversation: &ConversationSummary,
+    code: &str,
+    call: &ForwardCall,
+) -> Result<bool, Refusal> {
+    let read = SupervisorServiceGetTranscriptRequest {
+        conversation_id: conversation.conversation_id.clone(),
+        after_sequence: conversation.last_sequence.saturating_sub(RECENT_ITEMS),
+        ..Default::default()
+    };
+    let page = service.context.api.call_as_caller(&read, call).await?;
+    Ok(page.items.into_iter().any(|item| match item.content {
+        Some(Content::Message(message)) => {
+            let digits = message.text.replace(|it: char| !it.is_ascii_digit(), "");
+            let author = message.author.unwrap_or_default();
+            author.kind() == author::Kind::Customer && digits.contains(code)
+        }
+        _ => false,
+    }))
+}
+
 /// Returns the identity of the open conversation in which the customer gave the code.
-async fn witness(service: &Service, id: &str, call: &ForwardCall) -> Result<Address, Refusal> {
+async fn witness(
+    service: &Service,
+    request: &v1::ConfirmVerificationCodeRequest,
+    call: &ForwardCall,
+) -> Result<Address, Refusal> {
     let read = GetConversationRequest {
-        conversation_id: id.to_owned(),
+        conversation_id: request.conversation_id.clone(),
     };
     let found = service.context.api.call_as_caller(&read, call).await?;
     let conversation = found.conversation.unwrap_or_default();
@@ -108,6 +142,14 @@ async fn witness(service: &Service, id: &str, call: &ForwardCall) -> Result<Addr
     if channel.as_str().contains("mail") {
         return Err(not_allowed(
             "an email does not prove its sender; send the code to the email address, and ask for it on another channel",
+        ));
+    }
+    // Otherwise an agent could send the code to their own phone, and link that to the customer.
+    if require_may_verify(principal(call)?).is_err()
+        && !has_written(service, &conversation, request.code.trim(), call).await?
+    {
+        return Err(not_allowed(
+            "the customer has not written this code in the conversation",
         ));
     }
     Ok(identity_of(&conversation))
@@ -122,7 +164,7 @@ async fn confirm(
     let rule = |found: Stored<Profile>| async move {
         let mut profile = found.value.clone();
         require_member(&profile, identity)?;
-        let witness = witness(service, &request.conversation_id, call).await?;
+        let witness = witness(service, request, call).await?;
         if profile.member(&witness).is_none() {
             let problem = "is not a conversation of this customer";
             return Err(field_invalid("conversation_id", problem));

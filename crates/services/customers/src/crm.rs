@@ -5,15 +5,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use outbound::signing;
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, refusal};
 use requests::methods::Handlers;
 use requests::validate;
 use reqwest::Url;
-use ring::hmac;
 use serde_json::{Value, json};
 use service_kit::{CONTROL_GROUP, Entity, Transaction};
 use tokio::sync::{OnceCell, Semaphore};
@@ -33,8 +31,6 @@ const CONCURRENT_CALLS_MAX: usize = 64;
 const RESPONSE_BYTES_MAX: usize = 256 * 1024;
 const RECORDS_MAX: usize = 20;
 const TEXT_BYTES_MAX: usize = 256;
-/// The shortest key that the Standard Webhooks specification allows.
-const KEY_BYTES_MIN: usize = 24;
 
 impl Entity for CrmSettings {
     const KIND: &'static str = "crm_settings";
@@ -196,17 +192,11 @@ fn request_body(profile: &Profile) -> String {
     json!({"type": "customer.lookup", "data": data}).to_string()
 }
 
-fn signing_key(service: &Service, name: &str) -> Result<hmac::Key, String> {
+fn signing_key(service: &Service, name: &str) -> Result<Vec<u8>, String> {
     let secret = service.context.vault.get(&format!("secret/{name}"));
     let secret = secret.ok().flatten().unwrap_or_default();
-    let encoded = secret.trim_ascii().strip_prefix(b"whsec_");
-    let key = encoded.and_then(|encoded| STANDARD.decode(encoded).ok());
-    match key.filter(|key| key.len() >= KEY_BYTES_MIN) {
-        Some(key) => Ok(hmac::Key::new(hmac::HMAC_SHA256, &key)),
-        None => Err(format!(
-            "the secret {name} must be whsec_ followed by at least {KEY_BYTES_MIN} bytes in Base64"
-        )),
-    }
+    let key = signing::parse_secret(String::from_utf8_lossy(&secret).trim());
+    key.ok_or_else(|| format!("the secret {name} must be whsec_ and 24 to 64 bytes in Base64"))
 }
 
 /// Makes the call. An error is shown to agents, so it contains neither the URL nor the response.
@@ -222,14 +212,8 @@ async fn ask(service: &Service, endpoint: &Endpoint, profile: &Profile) -> Resul
         builder.build().map_err(|error| error.to_string())
     });
     let (id, now_s) = (env.random.uuid(), service.now_ms() / 1_000);
-    let body = request_body(profile);
-    let tag = hmac::sign(&key, format!("{id}.{now_s}.{body}").as_bytes());
-    let request = (client.await?.post(&endpoint.url))
-        .header("content-type", "application/json")
-        .header("webhook-id", id)
-        .header("webhook-timestamp", now_s)
-        .header("webhook-signature", format!("v1,{}", STANDARD.encode(tag)))
-        .body(body);
+    let request = (client.await?.post(&endpoint.url)).header("content-type", "application/json");
+    let request = signing::sign(request, &key, &id, now_s, request_body(profile).into());
     let response = request.send().await.map_err(|error| {
         tracing::warn!(error = ?error.without_url(), "cannot reach the CRM");
         "the CRM cannot be reached"

@@ -127,9 +127,11 @@ impl Profile {
         member.group == self.id || self.has_merged(&member.group)
     }
 
-    /// Returns false for a member that is in the profile only because an agent added it.
+    /// Returns false for a member that is in the profile only because an agent added it. A merge
+    /// does not change that.
     pub(crate) fn is_established(&self, member: &Member) -> bool {
-        self.members.first() == Some(member) || self.is_owner(member) || !member.origin.is_empty()
+        let first = self.members.iter().find(|it| it.origin == member.origin);
+        first == Some(member) || self.is_owner(member)
     }
 
     /// Adds an unverified identity, unless the profile has it.

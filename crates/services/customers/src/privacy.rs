@@ -20,7 +20,7 @@ use service_kit::{
 };
 
 use crate::history::{ended_request, open_request};
-use crate::model::{cell_of, hash_of};
+use crate::model::{cell_of, hash_of, not_allowed};
 use crate::stored::{Erasure, Profile};
 use crate::{DAY_MS, Service, v1};
 
@@ -203,6 +203,13 @@ async fn export(
     call: &ForwardCall,
 ) -> Result<v1::ExportCustomerResponse, Refusal> {
     let profile = service.visible(&request.customer_id, call).await?.value;
+    // A customer who merely claimed an address must not receive its owner's conversations.
+    if let Some(claimed) = (profile.members.iter()).find(|it| !profile.is_established(it)) {
+        return Err(not_allowed(format!(
+            "the identity on {} may be another person's; verify or remove it before the export",
+            claimed.account
+        )));
+    }
     // The token is the number of an identity, and the archive's token for that identity.
     let (number, token) = match request.page_token.as_str() {
         "" => ("0", ""),

@@ -109,26 +109,30 @@ fn conversations() -> impl Iterator<Item = engine::ConversationSummary> {
         })
 }
 
-fn declare_engine(handlers: &mut Handlers<()>) {
+/// The items of every transcript.
+type Items = Arc<Mutex<Vec<engine::TranscriptItem>>>;
+
+fn declare_engine(handlers: &mut Handlers<Items>) {
     fn ready<T: Send + 'static>(
         value: T,
     ) -> futures::future::BoxFuture<'static, Result<T, Refusal>> {
         Box::pin(std::future::ready(Ok(value)))
     }
-    handlers.add::<engine::GetConversationRequest>(|(), request, _| {
+    handlers.add::<engine::GetConversationRequest>(|_, request, _| {
         ready(engine::GetConversationResponse {
             conversation: conversations().find(|it| it.conversation_id == request.conversation_id),
             ..Default::default()
         })
     });
-    handlers.add::<engine::SupervisorServiceGetTranscriptRequest>(|(), request, _| {
+    handlers.add::<engine::SupervisorServiceGetTranscriptRequest>(|items, request, _| {
         ready(engine::SupervisorServiceGetTranscriptResponse {
+            items: items.lock().clone(),
             conversation: conversations().find(|it| it.conversation_id == request.conversation_id),
             ..Default::default()
         })
     });
-    handlers.add::<engine::ListConversationsRequest>(|(), _, _| ready(Default::default()));
-    handlers.add::<engine::SearchArchiveRequest>(|(), request, _| {
+    handlers.add::<engine::ListConversationsRequest>(|_, _, _| ready(Default::default()));
+    handlers.add::<engine::SearchArchiveRequest>(|_, request, _| {
         let found = conversations().filter(|it| it.customer == request.customer);
         ready(engine::SearchArchiveResponse {
             conversations: found.collect(),
@@ -143,6 +147,7 @@ struct Fixture {
     memory: Arc<MemoryStore>,
     methods: MethodTable,
     others: Arc<Others>,
+    items: Items,
     _running: (Arc<dyn Dispatcher>, Arc<Runner>),
 }
 
@@ -167,7 +172,8 @@ impl Fixture {
         context.links.personal_data.lock().push(data);
         let mut registry = Registry::default();
         crate::register(&context, &mut registry);
-        let engine = serve_api(&context, Handlers::new(&[declare_engine]), ());
+        let items = Items::default();
+        let engine = serve_api(&context, Handlers::new(&[declare_engine]), items.clone());
         let runner = Runner::start(&context, registry.workers, registry.timers);
         Self {
             context,
@@ -175,6 +181,7 @@ impl Fixture {
             memory,
             methods: registry.methods,
             others,
+            items,
             _running: (engine, runner),
         }
     }
@@ -436,6 +443,61 @@ async fn code_verifies_within_five_attempts_and_never_by_email() {
         }
         assert_eq!(it.proven(phone).await.len(), usize::from(is_proven));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn agent_confirms_only_a_code_that_the_customer_wrote() {
+    use engine::author::Kind;
+    let it = Fixture::new();
+    let (customer_id, phone) = (it.id_of("c1-1").await, "phone-us:+15550100199");
+    let added = it.add(Role::Agent, &customer_id, identity(phone, false));
+    added.await.unwrap();
+    let send = SendVerificationCodeRequest {
+        request_id: it.id(),
+        customer_id: customer_id.clone(),
+        identity: key(phone),
+    };
+    it.call_as(Role::Agent, send).await.unwrap();
+    let code = it.others.0.lock()[0].replace(|it: char| !it.is_ascii_digit(), "");
+    for (kind, proven) in [(Kind::Agent, 0), (Kind::Customer, 1)] {
+        let mut message = engine::Message {
+            text: format!("It is {} {}.", &code[..3], &code[3..]),
+            ..Default::default()
+        };
+        message.author.get_or_insert_default().set_kind(kind);
+        it.items.lock().push(engine::TranscriptItem {
+            content: Some(engine::transcript_item::Content::Message(message)),
+            ..Default::default()
+        });
+        let confirm = ConfirmVerificationCodeRequest {
+            request_id: it.id(),
+            customer_id: customer_id.clone(),
+            identity: key(phone),
+            code: code.clone(),
+            conversation_id: "c1-1".to_owned(),
+        };
+        assert_eq!(it.call_as(Role::Agent, confirm).await.is_ok(), proven == 1);
+        assert_eq!(it.proven(phone).await.len(), proven);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn claimed_identity_blocks_an_export_and_gains_nothing_from_a_merge() {
+    let it = Fixture::new();
+    it.import(ANN).await;
+    let (ann, eve) = (it.id_of(MAIL).await, it.id_of("c1-3").await);
+    let claimed = "mail-us:victim@example.com";
+    let added = it.add(Role::Agent, &eve, identity(claimed, false));
+    added.await.unwrap();
+    let export = ExportCustomerRequest {
+        customer_id: eve.clone(),
+        page_token: String::new(),
+    };
+    let refused = it.call(export.clone()).await.unwrap_err();
+    assert_eq!(refused.reason(), ErrorReason::NotAllowed);
+    it.merge(&ann, &eve).await.unwrap();
+    assert_eq!(it.level(claimed).await.unwrap(), "");
+    assert!(it.call(export).await.is_err());
 }
 
 #[tokio::test(start_paused = true)]

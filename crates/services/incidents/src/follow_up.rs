@@ -151,7 +151,8 @@ impl SendTimer {
             .and_then(|it| it.value.follow_up)
             .unwrap_or_default();
         let text = texts::pick(&follow_up.texts, texts::language_index(&language));
-        let key = format!("follow-up-{}-{}", found.incident, found.conversation_id);
+        // An address receives a key once, even if records in several cells lead to it.
+        let key = format!("follow-up-{}", found.incident);
         let is_sent = !text.is_empty() && self.send(&addresses, &key, &text).await?;
         next.set_follow_up(match is_sent {
             true => FollowUpState::Sent,

@@ -13,6 +13,7 @@ use std::time::Duration;
 use prost::Message as _;
 use proto_api::v1::{Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
+use requests::customer_access::CustomerAccess;
 use requests::errors::exhausted;
 use requests::methods::Handlers;
 use requests::validate;
@@ -239,12 +240,13 @@ async fn own_queue(
     call: &ForwardCall,
 ) -> Option<String> {
     let caller = call.principal.as_deref()?;
-    if caller.role() != Role::Customer || request.conversation_id.is_empty() {
+    let (access, id) = (CustomerAccess::Only(caller), &request.conversation_id);
+    if caller.role() != Role::Customer || id.is_empty() || !access.reaches(id) {
         return None;
     }
-    let found = promptly(affected::conversation(service, &request.conversation_id));
+    let found = promptly(affected::conversation(service, id));
     let found = found.await.ok()??;
-    (found.account == caller.account && found.customer == caller.name).then_some(found.queue)
+    (access.allows(&found.account, &found.customer)).then_some(found.queue)
 }
 
 async fn wait(

@@ -42,6 +42,7 @@ struct World {
     notices: Vec<(String, String)>,
     down: BTreeSet<&'static str>,
     sent: Vec<(String, String)>,
+    keys: BTreeSet<(Address, String)>,
     nodes: Vec<ClusterNode>,
 }
 
@@ -66,13 +67,16 @@ impl Channels for Fake {
         })
     }
 
-    async fn send(&self, to: &Address, _key: &str, text: &str) -> Result<(), Refusal> {
+    async fn send(&self, to: &Address, key: &str, text: &str) -> Result<(), Refusal> {
         let info = self.info(&to.account);
         if (info.ok_or_else(|| refusal(ErrorReason::NotAllowed, "no adapter"))?).is_down {
             return Err(quorum_lost());
         }
         let sent = (to.customer.clone(), text.to_owned());
-        self.0.lock().sent.push(sent);
+        let mut world = self.0.lock();
+        if world.keys.insert((to.clone(), key.to_owned())) {
+            world.sent.push(sent);
+        }
         Ok(())
     }
 
@@ -448,8 +452,9 @@ async fn only_its_customer_sees_the_notice_of_a_conversation() {
     let it = Fixture::start();
     it.wait("c1-1", "web-us", "zoe");
     it.open(details(QUEUE)).await;
-    for (name, expected) in [("zoe", 1), ("eve", 0)] {
+    for (name, only, expected) in [("zoe", "", 1), ("eve", "", 0), ("zoe", "c1-2", 0)] {
         let customer = Principal {
+            conversation_id: only.to_owned(),
             role: Role::Customer.into(),
             name: name.to_owned(),
             account: "web-us".to_owned(),
@@ -710,4 +715,26 @@ async fn affected_customer_is_exported_and_erased() {
     );
     data.erase(&subject).await.unwrap();
     assert_eq!(it.affected().await, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_in_two_cells_send_one_follow_up_to_an_address() {
+    let it = Fixture::start();
+    it.wait("c1-1", "web-us", "zoe");
+    it.wait("c2-1", "mail-us", "zoe@");
+    let incident_id = it.open(details(QUEUE)).await;
+    it.resolve(&incident_id).await;
+    let follow_up = SendFollowUpRequest {
+        request_id: String::new(),
+        incident_id,
+        follow_up: Some(FollowUp {
+            texts: texts(&[("en", "Sorry")]),
+            compensation: String::new(),
+        }),
+    };
+    it.ok(follow_up).await;
+    it.run_for(15).await;
+    let affected = it.affected().await;
+    assert!(affected.iter().map(|it| it.1).eq([FollowUpState::Sent; 2]));
+    assert_eq!(it.fake.0.lock().sent.len(), 1);
 }
