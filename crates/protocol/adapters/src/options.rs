@@ -6,7 +6,8 @@ use std::str::FromStr;
 /// Describes one option.
 #[derive(Debug, Clone, Copy)]
 pub struct OptionSpec {
-    /// The name, such as `imap_host`.
+    /// The name, such as `imap_host`. An option that names a server must end in `_host`, `_port` or
+    /// `_url`, so that changing it requires the secrets again.
     pub name: &'static str,
     /// What the option does, in one sentence.
     pub description: &'static str,

@@ -1,8 +1,9 @@
 //! The circuit breaker of one account at one site, and the health across sites.
 //!
-//! Any failed call counts against a provider, but only probes close the breaker, so that recovery
-//! does not depend on traffic.
+//! Failed probes open the breaker, and so do failed sends to several recipients. Only probes close
+//! it, so that recovery does not depend on traffic.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -17,6 +18,13 @@ const STREAK: u32 = 2;
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const PROBE_TIMEOUT_MIN: Duration = Duration::from_millis(2_500);
 pub(crate) const PROBE_TIMEOUT_MAX: Duration = Duration::from_secs(10);
+/// The recipients whose sends must fail before the provider is at fault, and not the messages.
+const RECIPIENTS_MIN: usize = 3;
+/// The most failing recipients that a node remembers for one account.
+const RECIPIENTS_MAX: usize = 1_024;
+/// How long failed sends keep the breaker open at first. It doubles each time that they recur.
+const HOLD_MIN: Duration = Duration::from_secs(30);
+const HOLD_MAX: Duration = Duration::from_secs(480);
 
 #[derive(Debug, Clone)]
 pub(crate) struct Breaker {
@@ -29,6 +37,8 @@ pub(crate) struct Breaker {
     failing_since: Option<Instant>,
     failures: u32,
     successes: u32,
+    /// The end and the length of the latest period in which successful probes do not count.
+    hold: Option<(Instant, Duration)>,
 }
 
 impl Breaker {
@@ -40,13 +50,17 @@ impl Breaker {
             failing_since: None,
             failures: 0,
             successes: 0,
+            hold: None,
         }
     }
 
     /// Records a successful probe.
-    pub(crate) fn succeed(&mut self, latency: Duration) {
-        self.probe_timeout = (latency * 4).clamp(PROBE_TIMEOUT_MIN, PROBE_TIMEOUT_MAX);
+    pub(crate) fn succeed(&mut self, started: Instant, now: Instant) {
+        self.probe_timeout = ((now - started) * 4).clamp(PROBE_TIMEOUT_MIN, PROBE_TIMEOUT_MAX);
         (self.failing_since, self.failures) = (None, 0);
+        if self.hold.is_some_and(|(end, _)| now < end) {
+            return;
+        }
         self.successes = self.successes.saturating_add(1);
         if self.successes >= STREAK {
             self.health = ChannelHealth::Up;
@@ -54,18 +68,36 @@ impl Breaker {
         }
     }
 
-    /// Records a call that began at `started` and failed at `now`.
-    pub(crate) fn fail(&mut self, started: Instant, now: Instant) {
-        let since = *self.failing_since.get_or_insert(started);
+    /// Records a failed call other than a probe. It never opens the breaker, because its message
+    /// may be the cause.
+    pub(crate) fn suspect(&mut self, started: Instant) {
+        self.failing_since.get_or_insert(started);
         (self.successes, self.failures) = (0, self.failures.saturating_add(1));
-        if self.failures < STREAK {
-            return;
-        }
-        if now - since >= DOWN_AFTER {
-            self.health = ChannelHealth::Down;
-        } else if self.health == ChannelHealth::Up {
+        if self.failures >= STREAK && self.health == ChannelHealth::Up {
             self.health = ChannelHealth::Degraded;
         }
+    }
+
+    /// Records a probe that began at `started` and failed at `now`.
+    pub(crate) fn fail(&mut self, started: Instant, now: Instant) {
+        // Probes see this outage, so they also see its end.
+        self.hold = None;
+        self.suspect(started);
+        if self.failures >= STREAK && now - self.failing_since.unwrap_or(now) >= DOWN_AFTER {
+            self.health = ChannelHealth::Down;
+        }
+    }
+
+    /// Opens the breaker for a while because every send fails, unless the probes fail as well.
+    pub(crate) fn fail_sends(&mut self, now: Instant) {
+        if self.health == ChannelHealth::Down || !self.error.is_empty() {
+            return;
+        }
+        let recent = self.hold.filter(|(end, _)| now < *end + HOLD_MAX);
+        let length = recent.map_or(HOLD_MIN, |(_, length)| (length * 2).min(HOLD_MAX));
+        self.hold = Some((now + length, length));
+        (self.health, self.successes) = (ChannelHealth::Down, 0);
+        "the provider answers probes, but fails every message".clone_into(&mut self.error);
     }
 
     /// Records a probe that missed its deadline. It took as long as a streak of failures.
@@ -77,10 +109,71 @@ impl Breaker {
 
     /// Returns the time between two probes, given the adapter's interval for a healthy account.
     pub(crate) fn interval(&self, healthy: Duration, now: Instant) -> Duration {
-        match self.failing_since {
-            None if self.health == ChannelHealth::Up => healthy,
-            None => RETRY_INTERVAL,
-            Some(since) => ((now - since) / 60).clamp(RETRY_INTERVAL, 30 * RETRY_INTERVAL),
+        if let Some((end, _)) = self.hold.filter(|(end, _)| now < *end) {
+            return healthy.min(end - now);
+        }
+        match (self.health, self.failing_since) {
+            (ChannelHealth::Up, None) => healthy,
+            // A provider can lock an account that keeps presenting wrong credentials.
+            (ChannelHealth::Down, Some(since)) => {
+                let minutes = ((now - since).as_secs() / 60).clamp(1, 30) as u32;
+                let longest = (healthy * 5).max(30 * RETRY_INTERVAL);
+                ((healthy / 2).max(RETRY_INTERVAL) * minutes).min(longest)
+            }
+            _ => RETRY_INTERVAL,
+        }
+    }
+}
+
+/// Tells a provider that fails every send from messages that it cannot handle.
+#[derive(Debug, Default)]
+pub(crate) struct SendFailures {
+    /// The recipients that have failed since the last success.
+    recipients: BTreeSet<String>,
+    /// The sites through which they have failed.
+    sites: BTreeSet<String>,
+    since: Option<Instant>,
+    last_success: Option<Instant>,
+    /// The recipients that were still failing when a send to another one succeeded.
+    excused: BTreeSet<String>,
+}
+
+impl SendFailures {
+    pub(crate) fn succeed(&mut self, recipient: &str, now: Instant) {
+        if self.excused.len() >= RECIPIENTS_MAX {
+            self.excused.clear();
+        }
+        self.excused.append(&mut self.recipients);
+        self.excused.remove(recipient);
+        self.last_success = Some(now);
+        self.reset();
+    }
+
+    /// Forgets the current series of failures.
+    pub(crate) fn reset(&mut self) {
+        self.recipients.clear();
+        self.sites.clear();
+        self.since = None;
+    }
+
+    /// Records a failed send, and returns the sites that cannot send at all.
+    pub(crate) fn fail(
+        &mut self,
+        (recipient, site): (&str, &str),
+        started: Instant,
+        now: Instant,
+    ) -> BTreeSet<String> {
+        if self.excused.contains(recipient) || self.last_success.is_some_and(|it| it > started) {
+            return BTreeSet::new();
+        }
+        if self.recipients.len() < RECIPIENTS_MAX {
+            self.recipients.insert(recipient.to_owned());
+        }
+        self.sites.insert(site.to_owned());
+        let since = *self.since.get_or_insert(started);
+        match self.recipients.len() >= RECIPIENTS_MIN && now - since >= DOWN_AFTER {
+            true => self.sites.clone(),
+            false => BTreeSet::new(),
         }
     }
 }
@@ -118,12 +211,33 @@ mod tests {
         {
             let now = start + Duration::from_secs(second as u64);
             match works {
-                true => breaker.succeed(Duration::ZERO),
+                true => breaker.succeed(now, now),
                 false => breaker.fail(now, now),
             }
             states.push(breaker.health);
         }
         use ChannelHealth::{Degraded, Down, Up};
         assert_eq!(states, [Up, Up, Up, Degraded, Down, Down, Down, Down, Up]);
+    }
+
+    #[tokio::test]
+    async fn probes_of_an_account_that_is_down_slow_down_with_the_adapters_interval() {
+        let (mut breaker, start) = (Breaker::new(ChannelHealth::Up), Instant::now());
+        let seconds = Duration::from_secs;
+        breaker.fail(start, start);
+        assert_eq!(breaker.interval(seconds(60), start), seconds(1));
+        breaker.fail(start, start + seconds(2));
+        let intervals = [(1, 2), (1, 3_600), (60, 2), (60, 3_600)]
+            .map(|(healthy, age)| breaker.interval(seconds(healthy), start + seconds(age)));
+        assert_eq!(intervals, [1, 30, 30, 300].map(seconds));
+    }
+
+    #[tokio::test]
+    async fn retries_of_one_message_do_not_open_the_breaker_during_a_slow_probe() {
+        let (mut breaker, start) = (Breaker::new(ChannelHealth::Up), Instant::now());
+        for second in [0, 1, 3, 7] {
+            breaker.suspect(start + Duration::from_secs(second));
+        }
+        assert_eq!(breaker.health, ChannelHealth::Degraded);
     }
 }

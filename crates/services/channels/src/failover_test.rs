@@ -49,8 +49,6 @@ async fn conversation_moves_to_a_verified_identity_and_returns_after_recovery() 
     ] {
         assert!(sent[0].contains(expected), "{}", sent[0]);
     }
-    node.write(MAIL, ADDRESS, "got it").await;
-    assert_eq!(node.world.messages("c1-1")[3].0, "got it");
 
     node.set_down(CHAT, false);
     wait(5).await;
@@ -240,4 +238,72 @@ async fn widget_fallback_is_offered_to_its_visitor_and_keeps_unseen_replies() {
     node.set_down(CHAT, false);
     wait(15).await;
     assert_eq!(node.sent(CHAT), ["one"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn customer_who_answers_on_the_fallback_stays_there_until_it_goes_down() {
+    let node = linked().await;
+    node.set_down(CHAT, true);
+    wait(5).await;
+    node.write(MAIL, ADDRESS, "got it").await;
+    assert_eq!(node.world.messages("c1-1")[1].0, "got it");
+    node.set_down(CHAT, false);
+    wait(15).await;
+    assert_eq!(account_of(&node, "c1-1").await, MAIL);
+    node.set_down(MAIL, true);
+    wait(5).await;
+    assert_eq!(account_of(&node, "c1-1").await, CHAT);
+}
+
+#[tokio::test(start_paused = true)]
+async fn separated_identity_does_not_reopen_the_other_customers_conversation() {
+    let node = linked().await;
+    node.set_down(CHAT, true);
+    wait(5).await;
+    node.world.close("c1-1");
+    wait(1).await;
+    node.write(MAIL, ADDRESS, "one more thing").await;
+    assert_eq!(node.world.summary("c1-2").customer, "ann");
+    node.world.close("c1-2");
+    node.world.people.lock().clear();
+    wait(1).await;
+    node.write(MAIL, ADDRESS, "I am someone else").await;
+    assert_eq!(node.world.summary("c2-3").customer, ADDRESS);
+}
+
+/// Opens a conversation on [`CHAT`], and replies with a message that the provider fails.
+async fn fail_reply(node: &Fixture, customer: &str) {
+    node.write(CHAT, customer, "hello").await;
+    node.world
+        .provider(CHAT, |it| it.broken.insert(customer.to_owned()));
+    let id = format!("c1-{}", node.world.conversations.lock().len());
+    node.world.reply(&id, customer);
+}
+
+#[tokio::test(start_paused = true)]
+async fn provider_that_answers_probes_but_fails_every_send_is_down() {
+    let node = Fixture::start().await;
+    for customer in ["ann", "bob", "eve"] {
+        fail_reply(&node, customer).await;
+    }
+    wait(5).await;
+    assert_eq!(node.events(0), ["channel.down"]);
+    node.world.provider(CHAT, |it| it.broken.clear());
+    wait(20).await;
+    assert_eq!(node.events(0), ["channel.down"]);
+    wait(15).await;
+    assert_eq!(node.events(0), ["channel.down", "channel.up"]);
+    assert_eq!(node.sent(CHAT).len(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_that_fail_while_others_succeed_never_take_a_channel_down() {
+    let node = linked().await;
+    for customer in ["bob", "eve", "joe"] {
+        fail_reply(&node, customer).await;
+        wait(4).await;
+        node.world.reply("c1-1", "fine");
+    }
+    wait(40).await;
+    assert!(node.events(0).is_empty());
 }

@@ -39,7 +39,10 @@ static SPEC: AdapterSpec = AdapterSpec {
     display_name: "Fake",
     description: "",
     experimental: false,
-    options: &[OptionSpec::required("token", "").secret()],
+    options: &[
+        OptionSpec::required("token", "").secret(),
+        OptionSpec::optional("api_url", "", ""),
+    ],
 };
 
 #[derive(Default)]
@@ -49,6 +52,8 @@ pub(crate) struct Provider {
     pub(crate) hangs: bool,
     /// The errors of the next sends.
     pub(crate) errors: Vec<ProviderError>,
+    /// The recipients for which every send fails.
+    pub(crate) broken: BTreeSet<String>,
     pub(crate) inbox: Vec<Event>,
     pub(crate) sent: Vec<(&'static str, OutboundMessage)>,
 }
@@ -67,6 +72,8 @@ pub(crate) struct World {
     pub(crate) conversations: Mutex<Vec<Conversation>>,
     /// Groups of identities that are the same person.
     pub(crate) people: Mutex<Vec<Vec<Address>>>,
+    /// The engine's answers to the next requests that open a conversation, last first.
+    pub(crate) refusals: Mutex<Vec<Refusal>>,
     pub(crate) skipped_ms: Mutex<u64>,
     config: Arc<RoutingConfig>,
     peers: [PeerHandlers; 2],
@@ -249,6 +256,9 @@ impl Adapter for Site {
     async fn send(&self, message: &OutboundMessage) -> Result<String, ProviderError> {
         self.probe().await?;
         self.world.provider(&self.account, |it| {
+            if it.broken.contains(&message.recipient) {
+                return Err(ProviderError::Unavailable("500".to_owned()));
+            }
             it.errors.pop().map_or(Ok(()), Err)?;
             it.sent.push((SITES[self.index], message.clone()));
             Ok(message.text.clone())
@@ -359,7 +369,14 @@ impl World {
     }
 
     async fn attach(&self, cell: u32, call: &ForwardCall) -> Result<(), Refusal> {
-        if !call.attached_txn.is_empty() {
+        if call.attached_txn.is_empty() {
+            self.memory
+                .get()
+                .unwrap()
+                .commit(cell, Default::default())
+                .await?
+                .ok();
+        } else {
             let txn = codec::records::decode_txn(&call.attached_txn).unwrap();
             let result = self.memory.get().unwrap().commit(cell, txn).await?;
             result.map_err(|_| crate::service::conflict())?;
@@ -372,6 +389,7 @@ impl World {
         request: &api::OpenRequest,
         call: &ForwardCall,
     ) -> Result<api::OpenResponse, Refusal> {
+        self.refusals.lock().pop().map_or(Ok(()), Err)?;
         requests::validate::text_or_empty(&request.text)?;
         let cell = service_kit::ClusterView::cell_for_customer(self, &request.account, "")?;
         self.attach(cell, call).await?;
@@ -403,6 +421,7 @@ impl World {
             });
         }
         drop(all);
+        self.with(&id, |it| it.summary.asynchronous |= request.asynchronous)?;
         self.emit(&id, "conversation.opened");
         if !request.text.is_empty() {
             self.append(
@@ -541,6 +560,7 @@ impl Fixture {
             providers: Mutex::default(),
             conversations: Mutex::default(),
             people: Mutex::default(),
+            refusals: Mutex::default(),
             skipped_ms: Mutex::default(),
             config: Arc::new(codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap()),
             peers: Default::default(),

@@ -3,7 +3,7 @@
 //! One node of each site probes and keeps the site's breaker. The control group's leader combines
 //! the sites' states, so that nodes with different views of the network cannot alternate the result.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use types::ids::SiteId;
 
-use crate::breaker::{self, Breaker, RETRY_INTERVAL};
+use crate::breaker::{self, Breaker, RETRY_INTERVAL, SendFailures};
 use crate::compose::truncate;
 use crate::service::Service;
 use crate::stored::peer_request::Action;
@@ -47,6 +47,10 @@ struct State {
     /// True if a call has failed since the last alarm.
     has_failed: bool,
     last_slow_alarm: Option<Instant>,
+    /// The results of the sends that this node has started, through any site.
+    sends: SendFailures,
+    /// The sites that the next alarm informs that they fail every send.
+    failing_sites: BTreeSet<String>,
     /// The states that sites could not commit, by site.
     shared: BTreeMap<String, (SiteState, Instant)>,
 }
@@ -56,6 +60,30 @@ impl Monitor {
     pub(crate) fn report_failure(&self) {
         self.state.lock().has_failed = true;
         self.alarm_raised.notify_one();
+    }
+
+    /// Counts a send that the provider has accepted.
+    pub(crate) fn report_sent(&self, recipient: &str) {
+        let mut state = self.state.lock();
+        state.sends.succeed(recipient, Instant::now());
+        state.failing_sites.clear();
+    }
+
+    /// Counts a send that has failed through a site.
+    pub(crate) fn report_unsent(&self, recipient: &str, site: &str, started: Instant) {
+        let mut state = self.state.lock();
+        let mut sites = state.sends.fail((recipient, site), started, Instant::now());
+        if !sites.is_empty() {
+            state.failing_sites.append(&mut sites);
+            self.alarm_raised.notify_one();
+        }
+    }
+
+    /// Handles a node's finding that every send through this site fails.
+    pub(crate) fn receive_failing_sends(&self) {
+        if let Some(breaker) = &mut self.state.lock().breaker {
+            breaker.fail_sends(Instant::now());
+        }
     }
 
     /// Runs a call, and makes every site probe if it is slow.
@@ -84,7 +112,7 @@ impl Monitor {
             .filter(|it| it.health != ChannelHealth::Down)
         {
             if has_failed {
-                breaker.fail(Instant::now(), Instant::now());
+                breaker.suspect(Instant::now());
             }
             self.probe_requested.notify_one();
         }
@@ -191,6 +219,8 @@ impl Service {
     pub(crate) async fn run_probes(&self, account: &str) {
         let local = self.local(account);
         let (monitor, mut is_requested) = (&local.monitor, false);
+        // New settings may have removed the cause of an outage.
+        monitor.state.lock().breaker = None;
         loop {
             let (probers, started) = (self.probers(account), Instant::now());
             if !probers
@@ -244,7 +274,7 @@ impl Service {
             monitor.alarm_raised.notify_one();
         }
         match result {
-            Ok(Ok(())) => breaker.succeed(now - started),
+            Ok(Ok(())) => breaker.succeed(started, now),
             Ok(Err(error)) => {
                 breaker.error = truncate(&error, 512).to_owned();
                 breaker.fail(started, now);
@@ -265,9 +295,13 @@ impl Service {
             local.monitor.alarm_raised.notified().await;
             let next = Instant::now() + RETRY_INTERVAL;
             let has_failed = std::mem::take(&mut local.monitor.state.lock().has_failed);
+            let failing = std::mem::take(&mut local.monitor.state.lock().failing_sites);
             let probers = self.probers(account);
             let alarms = probers.iter().map(|node| {
-                let action = Action::Alarm(has_failed && node.site == self.context.site);
+                let action = match failing.contains(&node.site) {
+                    true => Action::FailingSends(true),
+                    false => Action::Alarm(has_failed && node.site == self.context.site),
+                };
                 self.relay(&node.name, account, action, NOTIFY_TIMEOUT)
             });
             join_all(alarms).await;
@@ -282,6 +316,10 @@ impl Service {
         let mut was_shared = false;
         loop {
             sleep(TICK).await;
+            if !self.is_usable(account) {
+                // The failures of this outage say nothing about the time after it.
+                local.monitor.state.lock().sends.reset();
+            }
             let Some(breaker) = local.monitor.state.lock().breaker.clone() else {
                 continue;
             };

@@ -1,12 +1,14 @@
 //! Stores a provider's events: messages in their conversations, and the rest as records.
 //!
-//! Invariant: a message commits in the same log entry as the record that deduplicates it.
+//! Invariant: a message commits in the same log entry as the record that deduplicates it, unless
+//! its cell had no leader. Then the engine's request ID deduplicates it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use adapters::{Event, FileContent, InboundFile, InboundMessage, ProviderError, Rejected};
 use prost::Message as _;
+use proto_api::rpc::Rpc;
 use proto_api::v1::{Attachment, ErrorReason, OpenRequest, Refusal, SendRequest};
 use requests::limits::SHORT_BYTES_MAX;
 use requests::{normalize, validate};
@@ -63,10 +65,19 @@ fn is_permanent(refused: &Refusal) -> bool {
             | R::NotAllowed
             | R::QueueClosed
             | R::QueueNotFound
-            | R::StateMachineFault
             | R::WrongState
     );
-    is_about_the_message && refused.retry_after_ms == 0
+    // A quarantine lasts until a supervisor ends it, and would block a whole mailbox until then.
+    (is_about_the_message && refused.retry_after_ms == 0)
+        || refused.reason() == R::StateMachineFault
+}
+
+fn has_no_leader(refused: &Refusal) -> bool {
+    use ErrorReason as R;
+    matches!(
+        refused.reason(),
+        R::NotLeader | R::QuorumLost | R::OutcomeUnknown
+    )
 }
 
 fn has_ended(refused: &Refusal) -> bool {
@@ -218,6 +229,13 @@ impl Service {
         }
         if let Some(found) = aliased.or(answered) {
             let is_verified = is_verified(&found);
+            // Staff may have separated the two identities since the alias was made.
+            if is_verified && found.is_closed {
+                let routes = self.verified_routes(&found.owner()).await;
+                if !routes.is_ok_and(|all| all.iter().any(|it| it.identity() == *sender)) {
+                    return Ok((None, false));
+                }
+            }
             return Ok((Some(found), is_verified));
         }
         Ok((self.interrupted_routing(sender).await, true))
@@ -319,7 +337,7 @@ impl Service {
         part: Part,
         (index, is_last): (usize, bool),
     ) -> Result<u32, Refusal> {
-        let (api, message) = (&self.context.api, arrival.message);
+        let message = arrival.message;
         let request_id = format!("{}-{index}", arrival.id);
         if let Some(routing) = arrival.joins.as_ref().filter(|it| !it.is_closed) {
             let request = SendRequest {
@@ -331,12 +349,9 @@ impl Service {
                 ..SendRequest::default()
             };
             let cell = locate(&routing.conversation_id)?.0;
-            match api
-                .call_as_system_with_writes(&request, self.records_of(arrival, cell, is_last))
-                .await
-            {
+            match self.submit(&request, arrival, cell, is_last).await {
                 Err(refused) if has_ended(&refused) => {}
-                result => return self.stored_in(cell, arrival, result.map(drop)).await,
+                result => return self.stored_in(cell, arrival, result).await,
             }
         }
         if message.is_automatic {
@@ -359,9 +374,31 @@ impl Service {
         if validate::name_or_empty("language", &request.language).is_err() {
             request.language.clear();
         }
-        let opened =
-            api.call_as_system_with_writes(&request, self.records_of(arrival, cell, is_last));
-        self.stored_in(cell, arrival, opened.await.map(drop)).await
+        let opened = self.submit(&request, arrival, cell, is_last).await;
+        self.stored_in(cell, arrival, opened).await
+    }
+
+    /// Calls the engine with a part and its records. The spool cannot hold records, so a webhook's
+    /// message is offered without them if the cell has no leader. A polled one waits at its provider.
+    async fn submit<R: Rpc>(
+        &self,
+        request: &R,
+        arrival: &Arrival<'_>,
+        cell: u32,
+        is_last: bool,
+    ) -> Result<(), Refusal> {
+        let (api, store) = (&self.context.api, &self.context.store);
+        let records = self.records_of(arrival, is_last);
+        let attached = store.attachment(cell, records.clone());
+        let Err(refused) = api.call_as_system_with_writes(request, attached).await else {
+            return Ok(());
+        };
+        if !has_no_leader(&refused) || self.connect(&arrival.sender.account).await?.limits.polls {
+            return Err(refused);
+        }
+        api.call_as_system(request).await?;
+        // The cell has a leader again. A conflict means that the first call has committed.
+        store.commit(cell, records).await.map(drop)
     }
 
     /// Interprets the engine's answer. Some refusals mean that the message is safe.
@@ -389,7 +426,7 @@ impl Service {
     }
 
     /// Returns the writes that commit with a part.
-    fn records_of(&self, arrival: &Arrival<'_>, cell: u32, is_last: bool) -> Vec<u8> {
+    fn records_of(&self, arrival: &Arrival<'_>, is_last: bool) -> Transaction {
         let (message, wall_ms) = (arrival.message, self.now_ms());
         let mut writes = Transaction::default();
         match is_last {
@@ -418,7 +455,7 @@ impl Service {
                 is_verified: arrival.is_verified,
             });
         }
-        self.context.store.attachment(cell, writes)
+        writes
     }
 }
 

@@ -245,13 +245,22 @@ impl<'a> Run<'a> {
             self.service.claim(&mut self.routing, &route).await?;
         }
         match self.routing.route.clone() {
-            Some(current) if current.is_same(&route) && !current.is_widget => {}
+            // A customer who writes on a fallback expects the replies there.
+            Some(current) if current.is_same(&route) && !current.is_widget => {
+                (self.routing.home, self.routing.announces) = (None, false);
+            }
             // Webhooks can still arrive while nothing can be sent.
             Some(current) if self.is_down(&route) && !self.is_down(&current) => {
                 self.routing.home = Some(route);
             }
             None if route.identity() == self.routing.owner() => self.routing.route = Some(route),
-            _ => {
+            current => {
+                if current.is_none() && self.summary.opened_wall_ms + SKEW_MS < wall_ms {
+                    // The conversation began in a widget, which has shown the earlier replies.
+                    self.routing.start_sequence = self.summary.last_sequence;
+                    self.progress.sequence = self.summary.last_sequence;
+                    (self.items, self.has_more) = (Vec::new(), false);
+                }
                 self.move_to(route, RouteChangeCause::Customer, events)
                     .await?
             }

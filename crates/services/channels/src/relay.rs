@@ -11,11 +11,11 @@ use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::message_malformed;
 use service_kit::{Address, PeerHandler};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::breaker::PROBE_TIMEOUT_MAX;
 use crate::health::TICK;
-use crate::model::WEEK_MS;
+use crate::model::{WEEK_MS, hash};
 use crate::rules::millis;
 use crate::service::{Connection, Service};
 use crate::stored::peer_request::Action;
@@ -85,11 +85,26 @@ impl Service {
                 }
             }
         };
-        tokio::select! {
+        let recipient = match &action {
+            Action::Send(message) => Some(hash(&[&message.recipient])),
+            _ => None,
+        };
+        let (local, started) = (self.local(account), Instant::now());
+        let result = tokio::select! {
             biased;
             result = self.relay(node, account, action, limit + STORE_TIMEOUT) => result,
-            () = changed => Err(unavailable("the channel's health changed during the call")),
+            () = changed => return Err(unavailable("the channel's health changed during the call")),
+        };
+        match (&result, recipient) {
+            (Ok(_), Some(recipient)) => local.monitor.report_sent(&recipient),
+            (Err(ProviderError::Unavailable(_)), Some(recipient)) => {
+                local
+                    .monitor
+                    .report_unsent(&recipient, &site.node.site, started);
+            }
+            _ => {}
         }
+        result
     }
 
     /// Returns whether an account is usable, and whether a site reaches its provider.
@@ -161,6 +176,7 @@ impl Service {
                     probed.map_err(|_| unavailable("the provider did not respond"))??;
                 }
                 Action::Alarm(has_failed) => self.local(account).monitor.receive_alarm(has_failed),
+                Action::FailingSends(_) => self.local(account).monitor.receive_failing_sends(),
                 Action::State(state) => self.local(account).monitor.receive_state(state),
             }
             Ok(Vec::new())

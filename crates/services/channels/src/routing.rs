@@ -224,7 +224,11 @@ impl Service {
     ) -> Result<Option<Route>, Refusal> {
         let home = routing.home.clone().unwrap_or_else(|| routing.route());
         let account = self.control::<Account>(&home.account).unwrap_or_default();
-        let order = account.settings().fallback_accounts;
+        let mut order = account.settings().fallback_accounts;
+        // A conversation that has stayed on another account can still return to its own.
+        if home.account != routing.account && self.is_usable(&routing.account) {
+            order.push(routing.account.clone());
+        }
         if order.is_empty() {
             return Ok(None);
         }

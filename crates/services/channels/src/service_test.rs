@@ -7,6 +7,7 @@ use adapters::{
     Rejected,
 };
 use proto_api::v1::{ConversationState, ErrorReason, OpenRequest, Principal, Role};
+use requests::errors::{RefusalExt as _, quorum_lost, refusal};
 use service_kit::DataSubject;
 
 use crate::fixture_test::{CHAT, Fixture, MAIL, WEB, wait, written};
@@ -374,4 +375,80 @@ async fn message_outside_a_conversation_is_sent_once_and_erasure_leaves_no_addre
     assert_eq!(data.export(&subject).await.unwrap().len(), 2);
     data.erase(&subject).await.unwrap();
     assert_eq!(data.export(&subject).await.unwrap(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn secrets_are_required_again_when_the_server_changes() {
+    let node = Fixture::start().await;
+    let get = GetChannelRequest {
+        account: CHAT.into(),
+    };
+    let revision = node.call(get).await.unwrap().revision;
+    for gives_secret in [false, true] {
+        let mut request = SetChannelRequest {
+            revision,
+            ..node.setting(CHAT, &[])
+        };
+        let options = &mut request.settings.as_mut().unwrap().options;
+        options.retain(|_, _| gives_secret);
+        options.insert("api_url".into(), "https://other.example.com".into());
+        let refused = node.call(request).await.err().map(|it| it.reason());
+        assert_eq!(
+            refused,
+            (!gives_secret).then_some(ErrorReason::FieldInvalid)
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn webhook_at_an_isolated_site_is_acknowledged_after_spooling() {
+    let node = Fixture::start().await;
+    let hello = || vec![Event::Message(written("ann", "hello"))];
+    *node.world.refusals.lock() = vec![refusal(ErrorReason::Spooled, ""), quorum_lost()];
+    assert_eq!(node.post(CHAT, "signed", hello()).await, 200);
+    // If a leader appears between the two calls, the records follow the message.
+    *node.world.refusals.lock() = vec![quorum_lost()];
+    for _ in 0..2 {
+        assert_eq!(node.post(CHAT, "signed", hello()).await, 200);
+    }
+    assert_eq!(node.world.messages("c1-1").len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn mail_for_a_quarantined_conversation_is_kept_and_does_not_block_the_mailbox() {
+    let node = Fixture::start().await;
+    let fault = refusal(ErrorReason::StateMachineFault, "quarantined").retry(1_000);
+    node.world.refusals.lock().push(fault);
+    node.write(MAIL, "ann@example.com", "hello").await;
+    node.write(MAIL, "bob@example.com", "hello").await;
+    assert_eq!(node.world.summary("c2-1").customer, "bob@example.com");
+    assert_eq!(rejected(&node).await.messages[0].sender, "ann@example.com");
+}
+
+#[tokio::test(start_paused = true)]
+async fn mail_that_joins_a_widget_conversation_does_not_receive_its_earlier_replies() {
+    let node = Fixture::start().await;
+    let open = OpenRequest {
+        account: WEB.into(),
+        customer: "visitor".into(),
+        ..Default::default()
+    };
+    node.world.open(&open, &Default::default()).await.unwrap();
+    let channels = node.context.links.channels.get().unwrap();
+    channels
+        .reply_at("c1-1", &identity(MAIL, "ann@example.com"))
+        .await
+        .unwrap();
+    node.world.close("c1-1");
+    node.world.open(&open, &Default::default()).await.unwrap();
+    node.world.reply("c1-2", "seen in the widget");
+    node.skip(60_000).await;
+    let answer = InboundMessage {
+        reply_tokens: vec![crate::tokens::reply_token(&node.context, MAIL, "c1-1")],
+        ..written("ann@example.com", "thanks")
+    };
+    node.deliver(MAIL, Event::Message(answer)).await;
+    node.world.reply("c1-2", "later");
+    wait(1).await;
+    assert_eq!(node.sent(MAIL), ["later"]);
 }

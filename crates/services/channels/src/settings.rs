@@ -29,6 +29,15 @@ const OPTION_BYTES_MAX: usize = 4 * 1024;
 const FALLBACKS_MAX: usize = 8;
 const TEMPLATES_MAX: usize = 32;
 const TEMPLATE_BYTES_MAX: usize = 2 * 1024;
+/// How the names end of the options that decide who receives an account's secrets.
+const ENDPOINT_OPTIONS: &[&str] = &[
+    "_host",
+    "_port",
+    "_url",
+    "_security",
+    "ca_file",
+    "allow_plaintext",
+];
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
     handlers.add::<v1::ListAdaptersRequest>(|it, _, _| {
@@ -207,6 +216,33 @@ fn check_settings(
     Ok(())
 }
 
+/// Refuses to keep a stored secret if an option changes where or how secrets are sent. Otherwise a
+/// user who may not read the secret could send it to their own server.
+fn check_kept_secrets(
+    spec: &AdapterSpec,
+    stored: &Account,
+    settings: &ChannelSettings,
+) -> Result<(), Refusal> {
+    let before = stored.settings();
+    let is_changed = |option: &&OptionSpec| {
+        let [old, new] = [&before, settings].map(|it| {
+            let given = it.options.get(option.name).filter(|it| !it.is_empty());
+            given.map(String::as_str).or(option.default)
+        });
+        let mut endings = ENDPOINT_OPTIONS.iter();
+        !option.secret && old != new && endings.any(|it| option.name.ends_with(it))
+    };
+    let mut secrets = stored.secret_options.iter();
+    let omitted = secrets.find(|name| !settings.options.contains_key(*name));
+    match (spec.options.iter().find(is_changed), omitted) {
+        (Some(changed), Some(secret)) => Err(field_invalid(
+            &format!("options.{secret}"),
+            format!("must be given again, because {} has changed", changed.name),
+        )),
+        _ => Ok(()),
+    }
+}
+
 async fn set(
     service: &Service,
     request: &v1::SetChannelRequest,
@@ -242,6 +278,7 @@ async fn set(
         let mut account = value_or_default(stored.as_ref());
         let mut options = BTreeMap::new();
         if account.settings().adapter == settings.adapter {
+            check_kept_secrets(factory.spec(), &account, settings)?;
             options = service.secrets(store.get(CONTROL_GROUP, &secret_name(name)).await?)?;
         } else {
             account.name.clone_from(name);

@@ -156,7 +156,12 @@ impl Service {
                 }
                 Err(_) => {
                     failures = failures.saturating_add(1);
-                    self.pause_polling(name, backoff(failures)).await;
+                    let mut delay = backoff(failures);
+                    // A poll signs in like a probe, so it backs off like one.
+                    if !self.is_usable(name) {
+                        delay = delay.max(self.connect(name).await?.limits.probe_interval);
+                    }
+                    self.pause_polling(name, delay).await;
                     continue;
                 }
             };
