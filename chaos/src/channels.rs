@@ -361,7 +361,8 @@ impl ChannelLoad {
         Ok(audit::messages(&transcripts, &log, outage))
     }
 
-    /// Returns how many conversations have ever left their own channel, and how many are still away.
+    /// Returns how many conversations have ever left their own channel, and how many are still away
+    /// although their customer has not written on the fallback.
     async fn routes(&self) -> anyhow::Result<(usize, usize)> {
         let reads = self.customers.iter().map(async |customer| {
             let request = json!({"conversationId": self.conversation(customer)?});
@@ -369,7 +370,8 @@ impl ChannelLoad {
             let delivery = self.admin.call(method, request).await?;
             let is_away = |route: &Value| route["account"] != customer.home.name();
             let has_moved = items(&delivery["changes"]).any(|change| is_away(&change["to"]));
-            Ok((has_moved, is_away(&delivery["route"])))
+            let stays = customer.has_written_on_fallback(&self.provider);
+            Ok((has_moved, is_away(&delivery["route"]) && !stays))
         });
         let routes = run_all(reads).await?;
         let moved = routes.iter().filter(|(has_moved, _)| *has_moved).count();
@@ -418,17 +420,24 @@ impl Customer {
         }
     }
 
+    fn has_written_on_fallback(self, provider: &Provider) -> bool {
+        let log = provider.log.lock();
+        let mut own = log.inbound.iter().filter(|it| it.concerns(self.number));
+        own.any(|it| it.adapter != self.home)
+    }
+
     /// Writes on the channel of the last message that the customer received.
     ///
-    /// Once their own channel works again, the customer waits for a message there. Replies follow
-    /// the customer's messages, so writing on either channel would hide whether failback works.
+    /// A conversation stays on the fallback once its customer has written there. Only active
+    /// customers do that, and only from the outage on, so the others show whether failback works.
     async fn write(self, provider: &Provider, count: u64) {
         let adapter = {
             let log = provider.log.lock();
             let last = log.outbound.iter().rfind(|it| it.concerns(self.number));
             last.map_or(self.home, |it| it.adapter)
         };
-        if adapter == self.home || provider.stopped() == Some(self.home) {
+        let answers = self.is_active && provider.stopped() == Some(self.home);
+        if adapter == self.home || answers || self.has_written_on_fallback(provider) {
             let text = format!("message {count} of customer {}", self.number);
             provider.write(adapter, self.number, text).await;
         }

@@ -18,7 +18,7 @@ pub struct ChannelMetrics {
     pub detected_ms: Option<f64>,
     /// Number of conversations that moved to their fallback.
     pub moved: usize,
-    /// Number of conversations that were not on their own channel at the end.
+    /// Number of conversations that ended on a fallback on which their customer had not written.
     pub not_failed_back: usize,
     /// Number of active conversations that lost or changed their agent.
     pub agents_changed: usize,

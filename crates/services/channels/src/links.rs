@@ -15,7 +15,8 @@ use crate::rules::{self, Purpose, millis};
 use crate::service::{Service, conflict, locate, no_adapter, not_allowed};
 use crate::stored::peer_request::Action;
 use crate::stored::{
-    Account, Alias, Contact, Heard, Outgoing, RejectedBody, Routing, Seen, Status, Template, Usage,
+    Account, Alias, Contact, Heard, Outgoing, Progress, RejectedBody, Routing, Seen, Status,
+    Template, Usage,
 };
 use crate::v1::{RejectedMessage, Route, RouteChangeCause};
 
@@ -239,7 +240,8 @@ impl PersonalData for Service {
         Ok(data)
     }
 
-    /// The cursors stay. They hold no personal data, and prevent replies from being sent again.
+    /// Erasure has ended the conversations. Their cursors are marked as finished, so that the outbox
+    /// neither sends a pending reply nor stores the route again.
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
         for (cell, id) in self.conversations_of(subject) {
             self.erase_all::<Status>(cell, &id).await?;
@@ -255,7 +257,11 @@ impl PersonalData for Service {
             for id in &ids {
                 writes.delete::<Contact>(id).delete::<Usage>(id);
             }
-            writes.delete::<Routing>(&id);
+            writes.delete::<Routing>(&id).put(&Progress {
+                conversation_id: id.clone(),
+                finished_wall_ms: self.now_ms(),
+                ..Progress::default()
+            });
             self.commit(cell, writes).await?;
         }
         let id = identity_id(&subject.identity);

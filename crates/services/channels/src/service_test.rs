@@ -452,3 +452,22 @@ async fn mail_that_joins_a_widget_conversation_does_not_receive_its_earlier_repl
     wait(1).await;
     assert_eq!(node.sent(MAIL), ["later"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn erasure_drops_pending_replies_and_the_route_does_not_come_back() {
+    let node = Fixture::start().await;
+    node.write(CHAT, "ann", "hello").await;
+    node.world.reply("c1-1", "pending");
+    node.world.close("c1-1");
+    let data = node.context.links.personal_data.lock()[0]
+        .upgrade()
+        .unwrap();
+    let subject = DataSubject {
+        identity: identity(CHAT, "ann"),
+        conversation_ids: vec!["c1-1".into()],
+    };
+    data.erase(&subject).await.unwrap();
+    wait(2).await;
+    assert_eq!(data.export(&subject).await.unwrap(), []);
+    assert!(node.sent(CHAT).is_empty());
+}
