@@ -418,8 +418,10 @@ async fn webhook_at_an_isolated_site_is_acknowledged_after_spooling() {
 async fn mail_for_a_quarantined_conversation_is_kept_and_does_not_block_the_mailbox() {
     let node = Fixture::start().await;
     let fault = refusal(ErrorReason::StateMachineFault, "quarantined").retry(1_000);
-    node.world.refusals.lock().push(fault);
+    // Both nodes of the fixture poll.
+    *node.world.refusals.lock() = vec![fault; 8];
     node.write(MAIL, "ann@example.com", "hello").await;
+    node.world.refusals.lock().clear();
     node.write(MAIL, "bob@example.com", "hello").await;
     assert_eq!(node.world.summary("c2-1").customer, "bob@example.com");
     assert_eq!(rejected(&node).await.messages[0].sender, "ann@example.com");
