@@ -1,6 +1,6 @@
 // Kills the site that both a customer's and an agent's page use, with three real processes.
 
-import { acceptOffer, goReady, reply, transcript as deskTranscript } from "./support/desk.js";
+import { acceptOffer, attach, goReady, reply, textFile, transcript as deskTranscript } from "./support/desk.js";
 import { PASSWORD, createTeam, expect, newId, signIn, test } from "./support/fixtures.js";
 import { SAMPLE_ROUTING, startProcesses } from "./support/processes.js";
 import { openWidget, send, transcript as widgetTranscript } from "./support/widget.js";
@@ -37,6 +37,7 @@ test("a conversation continues after kill -9 of the site that both pages use", a
     const killed = new Promise((resolve) => (announceKill = resolve));
     const lost = [await loseResponse(customer, "ConversationService/Send", killed), await loseResponse(agent, "AgentService/Reply", killed)];
     await send(widget, "customer 2");
+    await attach(agent, textFile("ticket.txt"));
     await reply(agent, "agent 2");
     expect(await Promise.all(lost.map(({ hasCommitted }) => hasCommitted))).toEqual([true, true]);
     await cluster.kill("fra");
@@ -53,6 +54,8 @@ test("a conversation continues after kill -9 of the site that both pages use", a
     const conversationId = new URL(agent.url()).pathname.split("/").pop();
     const { items } = await cluster.api("SupervisorService/GetTranscript", { conversationId });
     const stored = items.flatMap(({ message }) => message?.text ?? []);
+    expect(items.flatMap(({ message }) => message?.attachments ?? []).map(({ name }) => name)).toEqual(["ticket.txt"]);
+    await Promise.all([agent.waitForEvent("download"), deskTranscript(agent).getByRole("button", { name: /ticket\.txt/ }).click()]);
     for (const side of ["customer", "agent"]) {
       expect(stored.filter((text) => text.startsWith(side))).toEqual([1, 2, 3].map((number) => `${side} ${number}`));
     }

@@ -28,3 +28,21 @@ export async function reply(page, text) {
   await composer.press("Enter");
   await expect(composer).toHaveValue("");
 }
+
+/** Returns the transcript's message that contains `text`, with its files and its status. */
+export const message = (page, text) => transcript(page).locator(".bubble").filter({ hasText: text });
+
+/** Returns a text file for `attach`. */
+export const textFile = (name, text = name) => ({ name, mimeType: "text/plain", buffer: Buffer.from(text) });
+
+/** Chooses files with the composer's button. */
+export async function chooseFiles(page, files) {
+  const [chooser] = await Promise.all([page.waitForEvent("filechooser"), page.getByRole("button", { name: "Attach files" }).click()]);
+  await chooser.setFiles(files);
+}
+
+/** Adds a file to the reply, and waits until it is uploaded. */
+export async function attach(page, file) {
+  await chooseFiles(page, [file]);
+  await expect(page.getByRole("list", { name: "Attached files" }).getByRole("listitem").filter({ hasText: file.name })).toContainText(/\d [kM]B/);
+}

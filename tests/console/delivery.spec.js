@@ -1,0 +1,187 @@
+// Files, reply limits, outages without a fallback, outbound conversations and callbacks at the desk.
+
+import { readFile } from "node:fs/promises";
+
+import { acceptOffer, attach, chooseFiles, goReady, message, reply, textFile, transcript } from "./support/desk.js";
+import { HOSTILE, expect, expectAccessible, newId, signIn, test } from "./support/fixtures.js";
+import { connectChannels } from "./support/simulator.js";
+
+const composer = (page) => page.getByRole("textbox", { name: "Reply", exact: true });
+const alert = (page, text) => page.getByRole("alert").filter({ hasText: text });
+
+async function chooseAction(page, name) {
+  await page.getByRole("button", { name: "More actions" }).click();
+  await page.getByRole("menuitem", { name }).click();
+  return page.getByRole("dialog", { name });
+}
+
+/** Pastes or drops a text file. */
+function transferFile(locator, type, name) {
+  return locator.evaluate((element, [type, name]) => {
+    const data = new DataTransfer();
+    data.items.add(new File([name], name));
+    const options = { bubbles: true, cancelable: true, clipboardData: data, dataTransfer: data };
+    element.dispatchEvent(new (type === "paste" ? ClipboardEvent : DragEvent)(type, options));
+  }, [type, name]);
+}
+
+/** Holds the requests that match `url` until the returned function is called. */
+async function holdRequests(page, url) {
+  let release;
+  const released = new Promise((resolve) => (release = resolve));
+  await page.route(url, (route) => released.then(() => route.continue()));
+  return release;
+}
+
+test("an agent attaches, sends, previews and downloads files", async ({ page, cluster, team }) => {
+  await signIn(page, cluster.url, team.agent, "/desk");
+  await goReady(page);
+  const { conversationId } = await team.openConversation("Can you send me the seat map?");
+  await acceptOffer(page);
+  const draft = page.getByRole("list", { name: "Attached files" }).getByRole("listitem");
+
+  const program = { name: "photo.png", mimeType: "image/png", buffer: Buffer.from("\x7fELF\x02\x01\x01".padEnd(128, "\0"), "latin1") };
+  await chooseFiles(page, [program, textFile("huge.txt", "x".repeat(11 << 20))]);
+  await expect(alert(page, "photo.png is a type of file that is not allowed.")).toBeVisible();
+  await expect(alert(page, "huge.txt is too large. The limit is 10 MB.")).toBeVisible();
+  await expect(draft).toHaveCount(0);
+  await expectAccessible(page, "desk-upload-errors");
+
+  // A reply cannot overtake its file.
+  const releaseUploads = await holdRequests(page, "**/files/*");
+  await transferFile(composer(page), "paste", "pasted.txt");
+  await expect(page.getByRole("progressbar", { name: "Uploading pasted.txt" })).toBeVisible();
+  await composer(page).press("Enter");
+  await expect(alert(page, "Wait until the files are uploaded")).toBeVisible();
+  releaseUploads();
+  await expect(page.getByRole("progressbar")).toHaveCount(0);
+  await transferFile(transcript(page), "drop", "dropped.txt");
+  await expect(draft).toHaveText([/pasted\.txt.*kB/, /dropped\.txt.*kB/]);
+  await page.getByRole("button", { name: "Remove pasted.txt" }).click();
+
+  await page.getByRole("button", { name: "Note", exact: true }).click();
+  await transferFile(transcript(page), "drop", "internal.txt");
+  await expect(alert(page, "A note cannot have files.")).toBeVisible();
+  await page.reload();
+  await expect(draft).toHaveText([/dropped\.txt/]);
+  await attach(page, { name: "seats.png", mimeType: "image/png", buffer: await page.screenshot() });
+
+  // A reply without text is sent, and its preview does not change the layout.
+  const releaseDownloads = await holdRequests(page, "**/files/*");
+  await composer(page).press("Enter");
+  const sent = message(page, "dropped.txt");
+  await expect(sent).toContainText("Sent");
+  const before = await sent.boundingBox();
+  releaseDownloads();
+  await expect(sent.locator("img")).toHaveJSProperty("naturalWidth", 1440);
+  expect(await sent.boundingBox()).toEqual(before);
+  const { items } = await cluster.api("SupervisorService/GetTranscript", { conversationId });
+  expect(items.at(-1).message.attachments.map(({ name }) => name)).toEqual(["dropped.txt", "seats.png"]);
+
+  const [download] = await Promise.all([page.waitForEvent("download"), sent.getByRole("button", { name: /dropped\.txt/ }).click()]);
+  expect([download.suggestedFilename(), await readFile(await download.path(), "utf8")]).toEqual(["dropped.txt", "dropped.txt"]);
+  await attach(page, textFile(`${"长".repeat(80)}.txt`));
+  await expectAccessible(page, "desk-files");
+  await sent.getByRole("button", { name: "View seats.png" }).click();
+  await expect(page.getByRole("dialog").getByRole("img", { name: "seats.png" })).toBeVisible();
+  await expectAccessible(page, "desk-image");
+
+  // The shortest retention is a day.
+  await page.route("**/*/GetDownload", (route) => route.fulfill({ status: 404, json: { code: "not_found", reason: "NOT_FOUND" } }));
+  await page.reload();
+  await expect(sent.getByRole("button", { name: "seats.png No longer available" })).toBeDisabled();
+  await sent.getByRole("button", { name: /dropped\.txt/ }).click();
+  await expect(sent.getByRole("button", { name: "dropped.txt No longer available" })).toBeDisabled();
+});
+
+test("an agent writes first with a template, and moves the conversation by hand", async ({ page, cluster, team }) => {
+  const templates = [{ name: "delay", language: "en_US", text: "Hello {{1}}, flight {{2}} is delayed." }];
+  const channels = await connectChannels(cluster, team, { templates });
+  const { messenger, mailbox } = await channels.createCustomer();
+  await signIn(page, cluster.url, team.agent, "/desk");
+  await goReady(page);
+
+  await page.getByRole("button", { name: "New conversation" }).click();
+  const outbound = page.getByRole("dialog", { name: "New conversation" });
+  await outbound.getByLabel("Channel").selectOption(channels.wechat);
+  await outbound.getByLabel("Address").fill("li-wei");
+  await outbound.getByLabel("Customer's name").fill("Li Wei");
+  await expectAccessible(page, "desk-outbound");
+  await outbound.getByRole("button", { name: "Start conversation" }).click();
+
+  // The customer has never written.
+  await expect(alert(page, "The reply window of WeChat is closed.")).toBeVisible();
+  await reply(page, "Are you there?");
+  await expect(message(page, "Are you there?")).toContainText(/Not delivered.*The reply window is closed/);
+  await expectAccessible(page, "desk-window-closed");
+  await page.getByRole("button", { name: "Send a template" }).click();
+  const template = page.getByRole("dialog", { name: "Send a template" });
+  await template.getByLabel("Value 1").fill("Li");
+  await template.getByLabel("Value 2").fill("LH 728");
+  await expect(template.getByRole("group", { name: "Preview" })).toHaveText("Hello Li, flight LH 728 is delayed.");
+  await expectAccessible(page, "desk-template");
+  await template.getByRole("button", { name: "Send", exact: true }).click();
+  await messenger.expectToReceive("[delay] Li, LH 728");
+  await expect(message(page, "flight LH 728")).toContainText("Sent");
+  await messenger.write("Please send the details by email.");
+  await expect(page.getByRole("group", { name: "Channel" })).toContainText("5 replies left");
+  await expect(alert(page, "reply window")).toHaveCount(0);
+
+  const move = await chooseAction(page, "Move to another channel");
+  await move.getByRole("radio", { name: "Email li.wei@example.com" }).check();
+  await expectAccessible(page, "desk-move");
+  await move.getByRole("button", { name: "Move", exact: true }).click();
+  await expect(transcript(page)).toContainText("Ada Lovelace changed the channel. The conversation continues by email.");
+  await reply(page, "The new time is 14:20.");
+  await mailbox.expectToReceive("The new time is 14:20.");
+
+  const link = await chooseAction(page, "Link to the web chat");
+  const url = await link.getByText(/\/resume#/).textContent();
+  await link.getByRole("button", { name: "Copy" }).click();
+  await expect(link.getByRole("button", { name: "Copied" })).toBeVisible();
+  await expectAccessible(page, "desk-resume-link");
+  await page.keyboard.press("Escape");
+  await cluster.api("DeliveryService/RedeemResumeLink", { requestId: newId(), token: url.split("#")[1] });
+  await expect(transcript(page)).toContainText("The customer changed the channel. The conversation continues in the web chat.");
+});
+
+test("replies wait for a channel without a fallback, and a supervisor sees that and the callbacks", async ({ page, newPerson, cluster, team }) => {
+  const channels = await connectChannels(cluster, team, { fallbackAccounts: [] });
+  await cluster.api("CallbackService/SetCallbackSettings", { requestId: newId(), account: team.account, settings: { phone: true } });
+  const supervisor = await newPerson();
+  await Promise.all([
+    signIn(page, cluster.url, team.agent, "/desk").then(() => goReady(page)),
+    signIn(supervisor, cluster.url, team.supervisor, "/conversations"),
+  ]);
+  const stranger = channels.phone(channels.wechat, "stranger", HOSTILE);
+  await stranger.write(`${HOSTILE}\n> ${"x".repeat(3_000)}`);
+  await acceptOffer(page);
+  await page.getByRole("button", { name: "Show quoted text" }).click();
+  expect(await transcript(page).evaluate((log) => log.scrollWidth - log.clientWidth)).toBe(0);
+
+  await channels.setOutage(channels.wechat, true);
+  await reply(page, "One moment, please.");
+  await expect(alert(page, "WeChat is down. 1 reply is waiting")).toBeVisible();
+  await expect(message(page, "One moment")).toContainText("Pending");
+  await expectAccessible(page, "desk-channel-down");
+  await supervisor.goto(page.url().replace("/desk/", "/conversations/"));
+  await expect(alert(supervisor, "WeChat is down. 1 reply is waiting")).toBeVisible();
+  await expect(message(supervisor, "One moment")).toContainText("Pending");
+  await expectAccessible(supervisor, "observed-channel-down");
+  await channels.setOutage(channels.wechat, false);
+  await stranger.expectToReceive("One moment, please.");
+  await expect(message(page, "One moment")).toContainText("Sent");
+  await expect(alert(page, "WeChat is down.")).toHaveCount(0);
+
+  const request = { account: team.account, customer: "4711", displayName: "Katrin Brandt", phone: "+49 69 1234567", text: "Please call me." };
+  await cluster.api("CallbackService/RequestCallback", { requestId: newId(), ...request });
+  await acceptOffer(page);
+  await supervisor.getByRole("tab", { name: "Callbacks" }).click();
+  await supervisor.getByRole("link", { name: /Katrin Brandt.*\+49/ }).click();
+  for (const [person, name] of [[page, "desk-callback"], [supervisor, "callbacks"]]) {
+    const card = person.getByRole("group", { name: "Callback" });
+    await expect(card.getByRole("link")).toHaveAttribute("href", "tel:+49691234567");
+    await expect(card).toContainText("Not verified");
+    await expectAccessible(person, name);
+  }
+});
