@@ -7,17 +7,16 @@
 mod explain;
 mod watch;
 
+use cli_core::connection::CliConnection;
+use cli_core::error::{self, CliError, Exit};
+use cli_core::json;
+use cli_core::prefix::{self, ResolveMode};
+use cli_core::table::{format_clock, format_number, new_table, or_dash, render_table};
+use cli_core::terminal::Terminal;
+use cli_kit::OutputFormat;
 use proto_api::v1::{self as api, LeaseState};
 
-use crate::args::{
-    AgentArgs, AgentCommand, AgentMoveArgs, AgentSetArgs, AgentSignOutArgs, OutputFormat,
-};
-use crate::connection::CliConnection;
-use crate::error::{self, CliError, Exit};
-use crate::json;
-use crate::prefix::{self, ResolveMode};
-use crate::table::{format_clock, format_number, new_table, or_dash, render_table};
-use crate::terminal::Terminal;
+use crate::args::{AgentArgs, AgentCommand, AgentMoveArgs, AgentSetArgs, AgentSignOutArgs};
 
 pub async fn run(args: AgentArgs, terminal: Terminal) -> Result<Exit, CliError> {
     match args.command {
@@ -79,7 +78,7 @@ async fn show(conn: &CliConnection, agent: String, terminal: Terminal) -> Result
     for conversation in &response.conversations {
         table.add_row([
             conversation.conversation_id.clone(),
-            crate::conversation::state_label(conversation.state()).to_owned(),
+            cli_core::labels::state_label(conversation.state()).to_owned(),
             conversation.queue.clone(),
             conversation.customer.clone(),
             format_clock(conversation.age_ms),

@@ -4,17 +4,18 @@
 //! omitted because they are corrupt or their cell is unreachable produce a warning and exit code 3.
 //! `conversation show` displays a single conversation, open or archived.
 
+use cli_core::connection::CliConnection;
+use cli_core::date::{self, DAY_MS};
+use cli_core::error::{self, CliError, Exit};
+use cli_core::json;
+use cli_core::labels::state_with_flags;
+use cli_core::table::{format_duration, new_table, or_dash, pluralize, render_table, truncate};
+use cli_kit::OutputFormat;
 use client::api;
 use platform::WallClock;
 use platform::real::SystemClock;
 
-use crate::args::{OutputFormat, SearchArgs};
-use crate::connection::CliConnection;
-use crate::conversation::state_with_flags;
-use crate::date::{self, DAY_MS};
-use crate::error::{self, CliError, Exit};
-use crate::json;
-use crate::table::{format_duration, new_table, or_dash, pluralize, render_table, truncate};
+use crate::args::SearchArgs;
 
 /// The maximum width of a queue or customer name in the table, in characters.
 const MAX_COLUMN_WIDTH: usize = 24;

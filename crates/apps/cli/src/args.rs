@@ -1,59 +1,37 @@
 //! Command-line argument definitions.
 //!
 //! The doc comments in this module and its submodules are the `--help` text and the source of the
-//! man pages. Commands receive only what clap parses here. The node configuration file is defined
-//! in `server::config`.
+//! man pages. The arguments of the services' commands are in `cli_services::args`, and the shared
+//! ones are in `cli_core::args`. The node configuration file is defined in `server::config`.
 
 mod agent;
-mod attachment;
-mod callback;
-mod channel;
 mod cluster;
-mod credentials;
-mod customer;
-mod desk;
-mod hotline;
-mod incident;
 mod keys;
 mod login;
 mod replay;
 mod routing;
 mod supervisor;
 mod tools;
-mod wallboard;
-mod webhook;
-mod widget;
 
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-
-pub use self::hotline::{HotlineArgs, HotlineCommand, HotlineSetArgs};
-pub use self::wallboard::{ThresholdsArgs, WallboardArgs, WallboardCommand};
-pub use agent::{AgentArgs, AgentCommand, AgentMoveArgs, AgentSignOutArgs};
-pub use attachment::{AttachmentArgs, AttachmentCommand, AttachmentSettingsArgs};
-pub use callback::{CallbackArgs, CallbackCommand, CallbackRequestArgs, CallbackSettingsArgs};
-pub use channel::{
-    ChannelAccountArgs, ChannelArgs, ChannelCommand, ChannelRejectedArgs, ChannelSetArgs,
-    DeliveryCommand, DeliveryTargetArgs,
+use cli_core::args::{ConnectionArgs, parse_duration};
+use cli_kit::OutputFormat;
+use cli_services::args::{
+    ApiKeyArgs, AttachmentArgs, CallbackArgs, CannedReplyArgs, ChannelArgs, CustomerArgs,
+    DeliveryCommand, EventArgs, HotlineArgs, IncidentArgs, PlaybookArgs, SecretArgs, TagArgs,
+    TeamChatArgs, UserArgs, WallboardArgs, WebhookArgs, WidgetArgs,
 };
-pub use cli_kit::OutputFormat;
+use cli_services::audit::AuditArgs;
+
+pub use agent::{AgentArgs, AgentCommand, AgentMoveArgs, AgentSignOutArgs};
 pub use cluster::{
     CellArgs, CellCommand, DrainArgs, DrillArgs, DrillCommand, DrillEndArgs, DrillSiteArgs,
     LayoutApplyArgs, LayoutArgs, LayoutCommand, NodeCommand, NodeRemoveArgs, NodesArgs, ResumeArgs,
     SiteCommand, SiteReplaceArgs, SitesArgs, SpoolArgs, SpoolCommand, SpoolDropArgs,
 };
-pub use credentials::{
-    AdminTokenArgs, ApiKeyArgs, ApiKeyCommand, NameArgs, PasswordArgs, RightsArgs, RoleArg,
-    SecretArgs, SecretCommand, TotpCommand, UserAddArgs, UserArgs, UserCommand,
-};
-pub use customer::{CrmArgs, CustomerArgs, CustomerCommand, DetailsArgs, IdentityArg};
-pub use desk::{CannedReplyArgs, CannedReplyCommand, TagArgs, TeamChatArgs, TeamChatCommand};
-pub use incident::{
-    IncidentArgs, IncidentCommand, IncidentDetailsArgs, IncidentKindArg, IncidentReadArgs,
-    IncidentWriteArgs, PlaybookArgs, PlaybookCommand, PlaybookSetArgs, SeverityArg,
-};
-pub use keys::{JoinTokenArgs, KeyArgs, KeyCommand, TokenArgs, TokenCommand};
+pub use keys::{AdminTokenArgs, JoinTokenArgs, KeyArgs, KeyCommand, TokenArgs, TokenCommand};
 pub use login::{ContextArgs, ContextCommand, LoginArgs, LogoutArgs, WhoamiArgs};
 pub use replay::{ReplayArgs, ReplaySpeed};
 pub use routing::{
@@ -61,17 +39,13 @@ pub use routing::{
     ShiftCommand,
 };
 pub use supervisor::{
-    AgentSetArgs, AssignArgs, ConversationActionArgs, ConversationMessageArgs, IdempotencyArgs,
-    QueueActionArgs, TransferArgs,
+    AgentSetArgs, AssignArgs, ConversationActionArgs, ConversationMessageArgs, QueueActionArgs,
+    TransferArgs,
 };
 pub use tools::{
     CompletionArgs, ConfigArgs, ConfigCommand, HistoricalReportArgs, LogArgs, LogCommand, ManArgs,
     ReportByArg, ReportOutput, SupportBundleArgs, WhatifArgs,
 };
-pub use webhook::{EventArgs, EventCommand, WebhookAddArgs, WebhookArgs, WebhookCommand};
-pub use widget::{WidgetArgs, WidgetCommand, WidgetSetArgs};
-
-use crate::contexts::Token;
 
 /// An open-source, multi-region contact center server.
 #[derive(Debug, Parser)]
@@ -209,7 +183,7 @@ pub enum Command {
     /// Each conversation counts toward the UTC day on which it ended.
     Report(HistoricalReportArgs),
     /// Show or export the audit log: who signed in, and who changed or read what.
-    Audit(crate::audit::AuditArgs),
+    Audit(AuditArgs),
     /// Collect diagnostics from the whole cluster into one file.
     ///
     /// The bundle contains the cluster status, the routing configuration, and each node's
@@ -222,47 +196,6 @@ pub enum Command {
     Man(ManArgs),
     /// Print the program and API versions.
     Version(VersionArgs),
-}
-
-/// The addresses and credentials used to connect to a cluster.
-#[derive(Clone, Debug, Default, Args)]
-pub struct AddrArgs {
-    /// Comma-separated API addresses of cluster nodes, in order of preference.
-    ///
-    /// Defaults to the context's addresses, or to `127.0.0.1:7400`. Only a loopback address uses
-    /// plain text by default. Prefix an address with `https://` or `http://` to choose.
-    #[arg(
-        long,
-        env = "ANTIPHON_ADDR",
-        value_delimiter = ',',
-        value_name = "HOST:PORT"
-    )]
-    pub addr: Vec<String>,
-    /// API key or other bearer token. Defaults to the token that `antiphon login` saved.
-    #[arg(
-        long,
-        env = "ANTIPHON_TOKEN",
-        hide_env_values = true,
-        value_name = "TOKEN"
-    )]
-    pub token: Option<Token>,
-    /// Context to use instead of the current one.
-    #[arg(long, env = "ANTIPHON_CONTEXT", value_name = "NAME")]
-    pub context: Option<String>,
-    /// PEM file of CA certificates for verifying the nodes. Defaults to the context's, or to the
-    /// system's.
-    #[arg(long, env = "ANTIPHON_CA_FILE", value_name = "FILE")]
-    pub ca_file: Option<PathBuf>,
-}
-
-/// Options shared by the commands that connect to a cluster.
-#[derive(Clone, Debug, Args)]
-pub struct ConnectionArgs {
-    #[command(flatten)]
-    pub nodes: AddrArgs,
-    /// Output format.
-    #[arg(long, value_enum, default_value_t)]
-    pub output: OutputFormat,
 }
 
 #[derive(Debug, Args)]
@@ -414,7 +347,7 @@ pub struct StatusArgs {
     #[arg(long, value_enum, value_name = "STATE", conflicts_with = "watch")]
     pub wait: Option<WaitState>,
     /// Maximum time to wait for the state. Confirming it takes two more seconds.
-    #[arg(long, default_value = "5m", value_parser = tools::parse_duration, value_name = "DURATION", requires = "wait")]
+    #[arg(long, default_value = "5m", value_parser = parse_duration, value_name = "DURATION", requires = "wait")]
     pub timeout: std::time::Duration,
 }
 
@@ -595,10 +528,10 @@ pub struct SearchArgs {
     pub days: Option<u32>,
     /// Include only conversations that ended at or after this UTC time, such as 2026-12-19 or
     /// 2026-12-19T08:30.
-    #[arg(long, value_name = "TIME", value_parser = crate::date::parse_timestamp, conflicts_with = "days")]
+    #[arg(long, value_name = "TIME", value_parser = cli_core::date::parse_timestamp, conflicts_with = "days")]
     pub from: Option<u64>,
     /// Include only conversations that ended before this UTC time.
-    #[arg(long, value_name = "TIME", value_parser = crate::date::parse_timestamp)]
+    #[arg(long, value_name = "TIME", value_parser = cli_core::date::parse_timestamp)]
     pub to: Option<u64>,
     /// Include test traffic, such as that of `antiphon replay`.
     #[arg(long)]

@@ -4,15 +4,16 @@
 //! Skipping an entry requires confirmation, and abandoning a cell requires `--accept-data-loss`.
 //! The cluster decides whether an entry can be skipped.
 
+use cli_core::connection::CliConnection;
+use cli_core::error::{CliError, Exit};
+use cli_core::json;
+use cli_core::output::sanitize;
+use cli_core::table::{format_duration, format_number, new_table, or_dash, render_table};
+use cli_core::terminal::Terminal;
+use cli_kit::OutputFormat;
 use client::api;
 
-use crate::args::{CellArgs, CellCommand, OutputFormat};
-use crate::connection::CliConnection;
-use crate::error::{CliError, Exit};
-use crate::json;
-use crate::output::sanitize;
-use crate::table::{format_duration, format_number, new_table, or_dash, render_table};
-use crate::terminal::Terminal;
+use crate::args::{CellArgs, CellCommand};
 
 pub async fn run(args: CellArgs, terminal: Terminal) -> Result<Exit, CliError> {
     match args.command {

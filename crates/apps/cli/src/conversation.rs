@@ -5,25 +5,25 @@
 //! their own client, not through the CLI.
 
 mod actions;
-mod delivery;
 pub mod explain;
-mod tag;
 
 use std::time::Duration;
 
-use client::api::{self, ConversationState};
-
-use crate::args::{ConversationArgs, ConversationCommand, OutputFormat, StateArg};
-use crate::connection::CliConnection;
-use crate::date;
-use crate::error::{self, CliError, Exit};
-use crate::json;
-use crate::output::sanitize;
-use crate::prefix::{self, ResolveMode};
-use crate::table::{
+use cli_core::connection::CliConnection;
+use cli_core::error::{self, CliError, Exit};
+use cli_core::labels::state_with_flags;
+use cli_core::output::sanitize;
+use cli_core::prefix::{self, ResolveMode};
+use cli_core::table::{
     format_clock, format_duration, new_table, or_dash, pluralize, render_table, truncate,
 };
-use crate::terminal::Terminal;
+use cli_core::terminal::Terminal;
+use cli_core::{date, json};
+use cli_kit::OutputFormat;
+use cli_services::{delivery, tag};
+use client::api::{self, ConversationState};
+
+use crate::args::{ConversationArgs, ConversationCommand, StateArg};
 
 /// The maximum width of a queue or customer name in the table, in characters.
 const MAX_COLUMN_WIDTH: usize = 24;
@@ -89,20 +89,6 @@ fn to_api_state(state: StateArg) -> ConversationState {
     }
 }
 
-pub fn state_label(state: ConversationState) -> &'static str {
-    match state {
-        ConversationState::Unspecified => "unknown",
-        ConversationState::Bot => "bot",
-        ConversationState::Queued => "queued",
-        ConversationState::Offered => "offered",
-        ConversationState::Active => "active",
-        ConversationState::OnHold => "on hold",
-        ConversationState::WrapUp => "wrap-up",
-        ConversationState::Closed => "closed",
-        ConversationState::Abandoned => "abandoned",
-    }
-}
-
 async fn list(
     conn: &CliConnection,
     request: api::ListConversationsRequest,
@@ -151,16 +137,6 @@ async fn list(
         );
     }
     Ok(error::exit_for_missing_cells(&response.missing_cells))
-}
-
-pub fn state_with_flags(conversation: &api::ConversationSummary) -> String {
-    let label = state_label(conversation.state());
-    match (conversation.quarantined, conversation.synthetic) {
-        (true, true) => format!("{label} (quarantined, synthetic)"),
-        (true, false) => format!("{label} (quarantined)"),
-        (false, true) => format!("{label} (synthetic)"),
-        (false, false) => label.to_owned(),
-    }
 }
 
 async fn show(conn: &CliConnection, conversation_id: String) -> Result<Exit, CliError> {

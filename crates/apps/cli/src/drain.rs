@@ -6,14 +6,14 @@
 
 use std::time::Duration;
 
+use cli_core::connection::CliConnection;
+use cli_core::error::{CliError, Exit};
+use cli_core::table::pluralize;
+use cli_core::terminal::Terminal;
 use client::api::{self, drain_target};
 use tokio::time::Instant;
 
 use crate::args::{DrainArgs, ResumeArgs};
-use crate::connection::CliConnection;
-use crate::error::{CliError, Exit};
-use crate::table::pluralize;
-use crate::terminal::Terminal;
 
 /// The interval between status polls during a drain.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -9,16 +9,18 @@ mod record;
 
 use std::time::Duration;
 
+use cli_core::args::AddrArgs;
+use cli_core::connection::{CliConnection, Target};
+use cli_core::error::{CliError, Exit};
+use cli_core::terminal::Terminal;
+use cli_kit::OutputFormat;
 use client::api::{self, GetStatusResponse};
 use client::{CallError, CallErrorKind, Client, Options};
 use platform::Executor;
 use tokio::time::{Instant, sleep};
 
-use crate::args::{AddrArgs, DrillArgs, DrillCommand, DrillEndArgs, DrillSiteArgs, OutputFormat};
-use crate::connection::{CliConnection, Target};
-use crate::error::{CliError, Exit};
+use crate::args::{DrillArgs, DrillCommand, DrillEndArgs, DrillSiteArgs};
 use crate::local::ShutdownSignals;
-use crate::terminal::Terminal;
 use probe::Probes;
 use record::{DrillHistory, DrillRecord, DrillSnapshot, SiteFootprint};
 

@@ -6,13 +6,14 @@
 use std::path::Path;
 
 use classifier::{Accuracy, Evaluation, TrainError, parse_training_csv};
+use cli_core::connection::CliConnection;
+use cli_core::error::{CliError, Exit};
+use cli_core::table::{format_number, format_percent, new_table, render_table};
+use cli_kit::OutputFormat;
 use client::api;
 
-use crate::args::{EvaluateArgs, IntentsArgs, IntentsCommand, OutputFormat};
-use crate::connection::CliConnection;
-use crate::error::{CliError, Exit};
+use crate::args::{EvaluateArgs, IntentsArgs, IntentsCommand};
 use crate::routing::read;
-use crate::table::{format_number, format_percent, new_table, render_table};
 
 /// The values of `min_confidence`, the confidence below which a predicted intent is ignored, for
 /// which accuracy is reported. They are in thousandths, and 0 accepts every prediction.

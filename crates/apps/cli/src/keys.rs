@@ -2,14 +2,16 @@
 
 use std::path::Path;
 
+use cli_core::args::ConnectionArgs;
+use cli_core::connection::CliConnection;
+use cli_core::error::{CliError, Exit};
+use cli_core::{date, json};
+use cli_kit::OutputFormat;
 use cluster_keys::v1::{CreateJoinTokenRequest, CreateJoinTokenResponse, RotateKeyRequest};
 use platform::real::Threads;
 use server::JoinTokens;
 
-use crate::args::{ConnectionArgs, JoinTokenArgs, OutputFormat};
-use crate::connection::CliConnection;
-use crate::error::{CliError, Exit};
-use crate::{date, json};
+use crate::args::JoinTokenArgs;
 
 /// Prints a join token. Only the token goes to standard output, so that a script can capture it.
 pub fn join_token(args: &JoinTokenArgs) -> Result<Exit, CliError> {

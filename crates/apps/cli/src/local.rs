@@ -24,11 +24,13 @@ pub use preflight::check;
 pub use process::ShutdownSignals;
 pub use recover::recover;
 
-use crate::args::{ConfigCommand, InitArgs, JoinArgs, NodeConfigArgs, OutputFormat, ServeArgs};
-use crate::error::{CliError, Exit};
+use cli_core::error::{CliError, Exit};
+use cli_core::table::{new_table, render_table};
+use cli_kit::OutputFormat;
+
+use crate::args::{ConfigCommand, InitArgs, JoinArgs, NodeConfigArgs, ServeArgs};
 use crate::local::settings::{ConfigLayers, PendingFile};
 use crate::permissions::restrict_data_dir;
-use crate::table::{new_table, render_table};
 
 /// The next step after a join token is missing or refused.
 const NEW_TOKEN_HINT: &str =

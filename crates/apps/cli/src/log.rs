@@ -6,13 +6,14 @@
 
 use std::time::Duration;
 
+use cli_core::connection::CliConnection;
+use cli_core::error::{CliError, Exit};
+use cli_core::json;
+use cli_core::table::format_duration;
+use cli_kit::OutputFormat;
 use client::api;
 
-use crate::args::{LogArgs, LogCommand, OutputFormat};
-use crate::connection::CliConnection;
-use crate::error::{CliError, Exit};
-use crate::json;
-use crate::table::format_duration;
+use crate::args::{LogArgs, LogCommand};
 
 pub async fn run(args: LogArgs) -> Result<Exit, CliError> {
     let LogCommand::Level {

@@ -5,14 +5,16 @@ mod sso;
 use std::io::{self, BufRead as _, IsTerminal as _, Read as _};
 
 use auth::v1::{GetIdentityRequest, SignInRequest, SignOutRequest};
+use cli_core::args::AddrArgs;
+use cli_core::connection::{CliConnection, DEFAULT_ADDR, Target, connect};
+use cli_core::contexts::{Context, Contexts, Token};
+use cli_core::error::{CliError, Exit};
+use cli_core::json;
+use cli_kit::OutputFormat;
 use client::Client;
 use proto_api::v1::{ErrorReason, Principal};
 
-use crate::args::{AddrArgs, LoginArgs, LogoutArgs, OutputFormat, WhoamiArgs};
-use crate::connection::{CliConnection, DEFAULT_ADDR, Target, connect};
-use crate::contexts::{Context, Contexts, Token};
-use crate::error::{CliError, Exit};
-use crate::json;
+use crate::args::{LoginArgs, LogoutArgs, WhoamiArgs};
 
 /// The name of the first context, unless the user chooses one.
 const DEFAULT_CONTEXT: &str = "default";
@@ -94,7 +96,7 @@ async fn sign_in_with_password(
     let password = match (args.password_stdin, can_prompt) {
         (true, _) => read_line("")?,
         (false, true) => {
-            let prompt = format!("Password for {}: ", crate::output::sanitize(&name));
+            let prompt = format!("Password for {}: ", cli_core::output::sanitize(&name));
             rpassword::prompt_password(prompt).map_err(|error| input_failed(&error))?
         }
         (false, false) => return Err(not_interactive()),

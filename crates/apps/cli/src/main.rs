@@ -1,35 +1,22 @@
 //! The `antiphon` binary: the server and its command-line tools.
 //!
 //! Data goes to stdout, and progress and diagnostics go to stderr. Exit codes are defined in
-//! `error`. `args` defines the command tree, and each command has its own module. The commands in
-//! `local` run or inspect a node on this machine. Most others are API clients.
+//! `cli_core::error`. `args` defines the command tree, and each command has its own module, here or
+//! in `cli_services`. The commands in `local` run or inspect a node on this machine. Most others are
+//! API clients.
 
 #[macro_use]
-mod output;
+extern crate cli_core;
 
 mod agent;
-mod api_key;
 mod archive;
 mod args;
-mod attachment;
-mod audit;
-mod callback;
-mod canned_reply;
 mod cell;
-mod channel;
-mod connection;
-mod contexts;
+mod context;
 mod conversation;
-mod customer;
-mod date;
 mod drain;
 mod drill;
-mod error;
-mod event;
-mod hotline;
-mod incident;
 mod intents;
-mod json;
 mod keys;
 mod layout;
 mod local;
@@ -38,40 +25,36 @@ mod login;
 mod man;
 mod node;
 mod permissions;
-mod playbook;
-mod prefix;
 mod queue;
 #[cfg(test)]
 mod reference_test;
 mod replay;
 mod report;
 mod routing;
-mod secret;
 mod shift;
 mod site;
 mod spool;
 mod status;
-mod stdio;
 mod support_bundle;
-mod table;
-mod team_chat;
-mod terminal;
-mod user;
+mod usage;
 mod verify;
-mod wallboard;
-mod webhook;
 mod whatif;
-mod widget;
 mod wrong_port;
 
 use std::process::ExitCode;
 
 use clap::Parser as _;
+use cli_core::connection::CliConnection;
+use cli_core::error::{CliError, Exit};
+use cli_core::stdio;
+use cli_core::terminal::Terminal;
+use cli_kit::OutputFormat;
+use cli_services::{
+    api_key, attachment, audit, callback, canned_reply, channel, customer, event, hotline,
+    incident, playbook, secret, team_chat, user, wallboard, webhook, widget,
+};
 
 use crate::args::{Cli, Command, ConfigCommand};
-use crate::connection::CliConnection;
-use crate::error::{CliError, Exit};
-use crate::terminal::Terminal;
 
 /// Prevents a production binary from being built with mutants (deliberately injected bugs).
 const _: () = assert!(
@@ -99,7 +82,7 @@ fn main() -> ExitCode {
     let code = match run(cli, terminal) {
         Ok(exit) => exit,
         Err(failure) => {
-            let failure = failure.for_command_line(std::env::args_os());
+            let failure = usage::for_command_line(failure, std::env::args_os());
             eprint!("{}", failure.render(terminal.for_stderr()));
             failure.exit
         }
@@ -119,7 +102,7 @@ fn handle_parse_error(error: clap::Error, terminal: Terminal) -> Exit {
         error.print().ok();
         return Exit::Usage;
     }
-    let failure = CliError::from(error);
+    let failure = usage::from_parse_error(&error);
     eprint!("{}", failure.render(terminal.for_stderr()));
     failure.exit
 }
@@ -176,7 +159,7 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
         Command::Login(args) => login::login(args).await,
         Command::Logout(args) => login::logout(args).await,
         Command::Whoami(args) => login::whoami(args).await,
-        Command::Context(args) => contexts::run(args),
+        Command::Context(args) => context::run(args),
         Command::User(args) => user::run(args).await,
         Command::ApiKey(args) => api_key::run(args).await,
         Command::Secret(args) => secret::run(args).await,
@@ -208,7 +191,7 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
         Command::Webhook(args) => webhook::run(args, terminal).await,
         Command::Event(args) => event::run(args).await,
         Command::Log(args) => log::run(args).await,
-        Command::Audit(args) => crate::audit::run(args).await,
+        Command::Audit(args) => audit::run(args).await,
         Command::Report(args) => report::run(args).await,
         Command::SupportBundle(args) => support_bundle::run(args).await,
         Command::Key(args) => match args.command {
@@ -232,8 +215,8 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
 fn version(args: &args::VersionArgs) -> Result<Exit, CliError> {
     let version = env!("CARGO_PKG_VERSION");
     match args.output {
-        args::OutputFormat::Table => outln!("antiphon {version}   api antiphon.api.v1"),
-        args::OutputFormat::Json => {
+        OutputFormat::Table => outln!("antiphon {version}   api antiphon.api.v1"),
+        OutputFormat::Json => {
             outln!(
                 "{}",
                 serde_json::json!({"version": version, "api": "antiphon.api.v1"})

@@ -5,9 +5,9 @@
 
 use clap::{Command, CommandFactory as _};
 use clap_mangen::Man;
+use cli_core::error::{CliError, Exit};
 
 use crate::args::{Cli, CompletionArgs, ManArgs};
-use crate::error::{CliError, Exit};
 
 /// The name of the program and of its top-level man page.
 const PROGRAM: &str = "antiphon";

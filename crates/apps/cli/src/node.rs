@@ -6,16 +6,17 @@
 
 use std::time::Duration;
 
+use cli_core::connection::CliConnection;
+use cli_core::error::{CliError, Exit};
+use cli_core::json;
+use cli_core::table::{format_duration, new_table, or_dash, render_table};
+use cli_core::terminal::Terminal;
+use cli_kit::OutputFormat;
 use client::api;
 use tokio::time::Instant;
 
-use crate::args::{NodeCommand, NodeRemoveArgs, NodesArgs, OutputFormat};
-use crate::connection::CliConnection;
+use crate::args::{NodeCommand, NodeRemoveArgs, NodesArgs};
 use crate::drain::{self, DrainScope};
-use crate::error::{CliError, Exit};
-use crate::json;
-use crate::table::{format_duration, new_table, or_dash, render_table};
-use crate::terminal::Terminal;
 
 /// The interval between status polls during a removal.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

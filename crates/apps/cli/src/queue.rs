@@ -4,19 +4,20 @@
 //! first. A paused queue shows which supervisor paused it and why. Queue requirements are defined
 //! in the routing configuration.
 
-use proto_api::v1 as api;
-
-use crate::args::{OutputFormat, QueueActionArgs, QueueArgs, QueueCommand};
-use crate::connection::CliConnection;
-use crate::error::{self, CliError, Exit};
-use crate::json;
-use crate::output::sanitize;
-use crate::prefix::{self, ResolveMode};
-use crate::table::{
+use cli_core::connection::CliConnection;
+use cli_core::error::{self, CliError, Exit};
+use cli_core::json;
+use cli_core::output::sanitize;
+use cli_core::prefix::{self, ResolveMode};
+use cli_core::table::{
     format_ago, format_clock, format_duration, format_percent, format_ratio, new_table, pluralize,
     render_table,
 };
-use crate::terminal::Terminal;
+use cli_core::terminal::Terminal;
+use cli_kit::OutputFormat;
+use proto_api::v1 as api;
+
+use crate::args::{QueueActionArgs, QueueArgs, QueueCommand};
 
 pub async fn run(args: QueueArgs, terminal: Terminal) -> Result<Exit, CliError> {
     match args.command {

@@ -31,15 +31,16 @@ use tokio::time::Instant;
 use accounts::ChannelAccounts;
 use agent_selection::QueueRequirements;
 use agents::ReplayAgents;
+use cli_core::connection::{CliConnection, Target};
+use cli_core::error::{CliError, Exit};
+use cli_core::terminal::Terminal;
+use cli_kit::OutputFormat;
 use context::{ReplayClients, ReplayContext};
 use event_router::AgentEventRouter;
 use player::DialogueOutcome;
 use stats::{ReplayStats, ReplaySummary};
 
-use crate::args::{OutputFormat, ReplayArgs};
-use crate::connection::{CliConnection, Target};
-use crate::error::{CliError, Exit};
-use crate::terminal::Terminal;
+use crate::args::ReplayArgs;
 
 /// Maximum number of mismatches to print. All of them are counted.
 const MAX_PRINTED_MISMATCHES: usize = 20;

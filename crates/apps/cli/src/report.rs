@@ -6,19 +6,20 @@
 
 use std::fmt;
 
+use cli_core::connection::{CliConnection, connect};
+use cli_core::date::{self, DAY_MS};
+use cli_core::error::{self, CliError, Exit};
+use cli_core::json;
+use cli_core::output::sanitize;
+use cli_core::prefix::{self, ResolveMode};
+use cli_core::table::{format_clock, format_percent, format_ratio, new_table, render_table};
+use cli_kit::OutputFormat;
 use client::api;
 use platform::WallClock;
 use platform::real::SystemClock;
 
-use crate::args::{HistoricalReportArgs, OutputFormat, ReportByArg, ReportOutput};
-use crate::connection::{CliConnection, connect};
-use crate::date::{self, DAY_MS};
-use crate::error::{self, CliError, Exit};
-use crate::json;
-use crate::output::sanitize;
-use crate::prefix::{self, ResolveMode};
+use crate::args::{HistoricalReportArgs, ReportByArg, ReportOutput};
 use crate::queue::format_service_level;
-use crate::table::{format_clock, format_percent, format_ratio, new_table, render_table};
 
 /// The number of working days for which each agent's occupancy is retained.
 const OCCUPANCY_RETENTION_DAYS: u64 = 31;
@@ -496,7 +497,7 @@ mod tests {
 
     #[test]
     fn csv_is_written_with_a_byte_order_mark_and_crlf() {
-        let text = crate::output::encode(&csv(ServiceLevelMethod::PerQueue, &[sample_row()]));
+        let text = cli_core::output::encode(&csv(ServiceLevelMethod::PerQueue, &[sample_row()]));
         assert!(
             text.starts_with("\u{feff}name,") && text.ends_with("\r\n"),
             "{text:?}"

@@ -10,16 +10,18 @@ mod history;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
+use cli_core::args::ConnectionArgs;
+use cli_core::connection::{CliConnection, connect_without_retries};
+use cli_core::error::{CliError, Exit};
+use cli_core::json;
+use cli_core::terminal::Terminal;
+use cli_kit::OutputFormat;
 use client::api::{self, ErrorReason};
 use client::{CallError, REQUEST_ID, reason_name};
 use platform::WallClock as _;
 use platform::real::SystemClock;
 
-use crate::args::{ConnectionArgs, OutputFormat, RoutingCommand, RoutingConfigArgs};
-use crate::connection::{CliConnection, connect_without_retries};
-use crate::error::{CliError, Exit};
-use crate::json;
-use crate::terminal::Terminal;
+use crate::args::{RoutingCommand, RoutingConfigArgs};
 
 pub async fn run(args: RoutingConfigArgs, terminal: Terminal) -> Result<Exit, CliError> {
     match args.command {
@@ -377,7 +379,7 @@ mod tests {
     #[tokio::test]
     async fn check_works_without_a_cluster() {
         let conn = ConnectionArgs {
-            nodes: crate::args::AddrArgs {
+            nodes: cli_core::args::AddrArgs {
                 addr: vec!["127.0.0.1:1".to_owned()],
                 token: Some("unused".to_owned().into()),
                 ..Default::default()

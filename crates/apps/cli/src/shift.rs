@@ -5,14 +5,14 @@
 
 use std::cmp::Reverse;
 
+use cli_core::connection::CliConnection;
+use cli_core::error::{CliError, Exit};
+use cli_core::table::{format_duration, new_table, or_dash, render_table};
+use cli_core::{date, json};
+use cli_kit::OutputFormat;
 use proto_api::v1 as api;
 
-use crate::args::{OutputFormat, ShiftArgs, ShiftCommand};
-use crate::connection::CliConnection;
-use crate::date;
-use crate::error::{CliError, Exit};
-use crate::json;
-use crate::table::{format_duration, new_table, or_dash, render_table};
+use crate::args::{ShiftArgs, ShiftCommand};
 
 pub async fn run(args: ShiftArgs) -> Result<Exit, CliError> {
     let ShiftCommand::Show { at, site, conn } = args.command;

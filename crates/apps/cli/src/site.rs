@@ -6,17 +6,18 @@
 
 use std::time::Duration;
 
+use cli_core::connection::CliConnection;
+use cli_core::error::{CliError, Exit};
+use cli_core::json;
+use cli_core::terminal::Terminal;
+use cli_kit::OutputFormat;
 use client::api;
 use tokio::time::Instant;
 
-use crate::args::{OutputFormat, SiteCommand, SiteReplaceArgs, SitesArgs};
-use crate::connection::CliConnection;
+use crate::args::{SiteCommand, SiteReplaceArgs, SitesArgs};
 use crate::drain::{self, DrainScope};
-use crate::error::{CliError, Exit};
-use crate::json;
 use crate::node::wait_until_removed;
 use crate::status;
-use crate::terminal::Terminal;
 
 pub async fn run(args: SitesArgs, terminal: Terminal) -> Result<Exit, CliError> {
     match args.command {

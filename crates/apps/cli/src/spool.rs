@@ -7,15 +7,16 @@
 
 use std::collections::BTreeSet;
 
+use cli_core::connection::CliConnection;
+use cli_core::error::{CliError, Exit};
+use cli_core::json;
+use cli_core::table::{new_table, or_dash, render_table};
+use cli_core::terminal::Terminal;
+use cli_kit::OutputFormat;
 use client::CallError;
 use client::api::{self, ErrorReason};
 
-use crate::args::{OutputFormat, SpoolArgs, SpoolCommand, SpoolDropArgs};
-use crate::connection::CliConnection;
-use crate::error::{CliError, Exit};
-use crate::json;
-use crate::table::{new_table, or_dash, render_table};
-use crate::terminal::Terminal;
+use crate::args::{SpoolArgs, SpoolCommand, SpoolDropArgs};
 
 /// The maximum number of customers listed when a message ID is ambiguous.
 const MAX_CUSTOMERS_SHOWN: usize = 5;

@@ -12,14 +12,15 @@ pub use view::sites;
 
 use std::time::Duration;
 
+use cli_core::connection::CliConnection;
+use cli_core::error::{CliError, Exit};
+use cli_core::json;
+use cli_core::terminal::Terminal;
+use cli_kit::OutputFormat;
 use client::CallError;
 use client::api::{self, Health, SiteState};
 
-use crate::args::{OutputFormat, StatusArgs, WaitState};
-use crate::connection::CliConnection;
-use crate::error::{CliError, Exit};
-use crate::json;
-use crate::terminal::Terminal;
+use crate::args::{StatusArgs, WaitState};
 
 /// The interval between refreshes with `--watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);

@@ -13,11 +13,13 @@ use futures::future::join_all;
 use serde_json::{Value, json};
 
 use self::tarball::{BundleFiles, file_sha256};
-use crate::args::{OutputFormat, SupportBundleArgs};
-use crate::connection::CliConnection;
-use crate::error::{CliError, Exit};
-use crate::json;
-use crate::terminal::current_user;
+use cli_core::connection::CliConnection;
+use cli_core::error::{CliError, Exit};
+use cli_core::json;
+use cli_core::terminal::current_user;
+use cli_kit::OutputFormat;
+
+use crate::args::SupportBundleArgs;
 
 /// A description of the bundle's contents, stored in `meta.json`.
 const CONTENTS_DESCRIPTION: &str = "names of agents, queues, accounts, nodes and sites; addresses; configuration without secrets; \

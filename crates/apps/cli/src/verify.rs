@@ -9,18 +9,19 @@ mod journal;
 use std::path::Path;
 use std::time::Duration;
 
+use cli_core::connection::CliConnection;
+use cli_core::error::{CliError, Exit};
+use cli_core::json;
+use cli_core::table::{format_duration, format_number, new_table, or_dash, render_table};
+use cli_core::terminal::Terminal;
+use cli_kit::OutputFormat;
 use client::Operator;
 use client::api::{self, replica_verification::State};
 use platform::real::{SystemClock, Threads};
 use platform::{Random, WallClock};
 use server::{CONTROL_NAME, VerifyError, VerifyReport, verify_directory};
 
-use crate::args::{OutputFormat, VerifyArgs};
-use crate::connection::CliConnection;
-use crate::error::{CliError, Exit};
-use crate::json;
-use crate::table::{format_duration, format_number, new_table, or_dash, render_table};
-use crate::terminal::Terminal;
+use crate::args::VerifyArgs;
 
 /// Interval between polls of a running verification.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);

@@ -8,6 +8,13 @@
 use std::ops::Range;
 use std::path::PathBuf;
 
+use cli_core::date;
+use cli_core::error::{CliError, Exit};
+use cli_core::table::{
+    format_clock, format_number, format_percent, new_table, pluralize, render_table,
+};
+use cli_core::terminal::Terminal;
+use cli_kit::OutputFormat;
 use cli_kit::progress::ProgressLine;
 use client::api;
 use platform::WallClock;
@@ -19,16 +26,9 @@ use whatif::analysis::{
 use whatif::recording::{CoverageError, Recorder, ReplayedDecisions, assign_cells_to_directories};
 use whatif::simulator::CellLatency;
 
-use crate::args::{OutputFormat, WhatifArgs};
-use crate::date;
-use crate::error::{CliError, Exit};
-use crate::local;
+use crate::args::WhatifArgs;
 use crate::queue::format_service_level;
-use crate::table::{
-    format_clock, format_number, format_percent, new_table, pluralize, render_table,
-};
-use crate::terminal::Terminal;
-use crate::verify;
+use crate::{local, verify};
 
 /// One hour in milliseconds. Progress is reported once for each hour of recorded history.
 const HOUR_MS: u64 = 3_600_000;

@@ -5,14 +5,15 @@
 use std::sync::Arc;
 
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _};
+use cli_core::args::AddrArgs;
+use cli_core::connection::Target;
+use cli_core::error::{CliError, Exit};
 use futures::future::join_all;
 use platform::Network;
 use platform::real::Tcp;
 use server::{PortKind, identify_port};
 
-use crate::args::{AddrArgs, Cli};
-use crate::connection::Target;
-use crate::error::{CliError, Exit};
+use crate::args::Cli;
 
 /// The reason codes that a call can fail with when something other than a node's API accepts it.
 const UNEXPLAINED: &[&str] = &["TIMED_OUT", "OUTCOME_UNKNOWN", "INTERNAL"];

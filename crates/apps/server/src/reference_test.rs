@@ -1,31 +1,12 @@
 //! Generates `docs/reference/api.md` and `errors.md` from the protobuf descriptors.
 
 use prost_reflect::{DescriptorPool, EnumDescriptor, FieldDescriptor, FileDescriptor, Kind};
-use proto_api::rpc::Schema;
 use proto_api::v1::{ErrorReason, Role};
+use public_schemas::SCHEMAS;
 use testkit::reference::{assert_page, table_cell};
 
 const GENERATED: &str =
     "<!-- Generated from proto/antiphon by `UPDATE_DOCS=1 cargo test -p server reference`. -->";
-static SCHEMAS: &[&Schema] = &[
-    &proto_api::v1::SCHEMA,
-    &auth::v1::SCHEMA,
-    &cluster_keys::v1::SCHEMA,
-    &audit::v1::SCHEMA,
-    &webhooks::v1::SCHEMA,
-    &wallboard::v1::SCHEMA,
-    &incidents::v1::SCHEMA,
-    &team_chat::v1::SCHEMA,
-    &desk::v1::SCHEMA,
-    &attachments::v1::SCHEMA,
-    &customers::v1::SCHEMA,
-    &widget::v1::SCHEMA,
-    &channels::v1::SCHEMA,
-    &channel_simulator::v1::SCHEMA,
-    &hotline::v1::SCHEMA,
-    &callbacks::v1::SCHEMA,
-    &web_console::v1::SCHEMA,
-];
 const ERROR_REASON: &str = "antiphon.api.v1.ErrorReason";
 /// The descriptor path of a file's `package` statement.
 const PACKAGE_PATH: &[i32] = &[2];

@@ -15,6 +15,7 @@ use grpc::codec::RawBytes;
 use platform::{CreateMode, DiskQueue, Env, OpenFileOptions, memory};
 use proto_api::rpc::RpcInfo;
 use proto_api::v1::{ErrorReason, GetStatusRequest, Role};
+use public_schemas::SCHEMAS;
 use tokio::time::{interval, sleep, timeout};
 use tonic::client::Grpc;
 use tonic::transport::Channel;
@@ -41,14 +42,7 @@ const ADMITTED: [(&str, &str); 7] = [
 ];
 
 fn all_rpcs() -> impl Iterator<Item = &'static RpcInfo> {
-    let schemas = [
-        &proto_api::v1::SCHEMA,
-        &auth::v1::SCHEMA,
-        &audit::v1::SCHEMA,
-        &wallboard::v1::SCHEMA,
-        &webhooks::v1::SCHEMA,
-    ];
-    schemas.into_iter().flat_map(|schema| schema.rpcs)
+    SCHEMAS.iter().flat_map(|schema| schema.rpcs)
 }
 
 /// Adds a user and returns their token.

@@ -179,7 +179,7 @@ pub const CONFINED_PACKAGES: &[ConfinedPackage] = &[
     },
     ConfinedPackage {
         package: "anyhow",
-        allowed_in: &["cli", "cli-kit", "testing/"],
+        allowed_in: &["cli", "cli-core", "cli-kit", "cli-services", "testing/"],
         sections: Sections::Product,
         reason: "callers need typed errors in order to handle them",
     },

@@ -3,16 +3,16 @@
 //! The cluster determines the causes. This module prints every one of them as a sentence, followed
 //! by suggested commands.
 
+use cli_core::connection::CliConnection;
+use cli_core::error::{self, CliError, Exit};
+use cli_core::json;
+use cli_core::table::{format_ago, format_duration, new_table, pluralize, render_table};
+use cli_kit::OutputFormat;
 use client::api::{self, IdleCause, IneligibleReason, idle_cause};
 
-use crate::args::OutputFormat;
-use crate::connection::CliConnection;
 use crate::conversation::explain::{
     describe_decision, format_requirement, ineligible_reason_label,
 };
-use crate::error::{self, CliError, Exit};
-use crate::json;
-use crate::table::{format_ago, format_duration, new_table, pluralize, render_table};
 
 pub async fn run(conn: &CliConnection, agent: String) -> Result<Exit, CliError> {
     let request = api::ExplainAgentRequest { agent };

@@ -5,16 +5,16 @@
 
 use std::time::Duration;
 
+use cli_core::connection::CliConnection;
+use cli_core::error::{self, CliError, Exit};
+use cli_core::json;
+use cli_core::table::{format_clock, format_number, new_table, render_table};
+use cli_core::terminal::Terminal;
+use cli_kit::OutputFormat;
 use proto_api::v1::{self as api, AgentAvailability};
 
-use crate::args::OutputFormat;
-use crate::connection::CliConnection;
-use crate::error::{self, CliError, Exit};
-use crate::json;
 use crate::queue::format_occupancy;
 use crate::status::with_timeout;
-use crate::table::{format_clock, format_number, new_table, render_table};
-use crate::terminal::Terminal;
 
 /// The longest interval between updates from the server when nothing changes.
 const MAX_UPDATE_INTERVAL: Duration = Duration::from_secs(12);

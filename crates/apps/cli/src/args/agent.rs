@@ -3,9 +3,9 @@
 //! The arguments of `agent set` are in `supervisor`, with the other supervisor actions.
 
 use clap::{Args, Subcommand};
+use cli_core::args::{ConnectionArgs, IdempotencyArgs, parse_reason};
 
-use super::supervisor::parse_reason;
-use super::{AgentSetArgs, ConnectionArgs, IdempotencyArgs};
+use super::AgentSetArgs;
 
 #[derive(Debug, Args)]
 pub struct AgentArgs {

@@ -8,15 +8,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-
-use super::{ConnectionArgs, IdempotencyArgs};
+use cli_core::args::{ConnectionArgs, IdempotencyArgs, parse_duration, parse_reason};
 
 /// Options shared by long-running operations that the CLI waits for.
 #[derive(Debug, Args)]
 pub struct LongOperationArgs {
     /// Maximum time to wait for completion. After a timeout, the operation continues in the
     /// cluster.
-    #[arg(long, default_value = "10m", value_parser = super::tools::parse_duration, value_name = "DURATION")]
+    #[arg(long, default_value = "10m", value_parser = parse_duration, value_name = "DURATION")]
     pub wait: Duration,
     /// Skip the confirmation prompt.
     #[arg(long)]
@@ -65,7 +64,7 @@ pub enum CellCommand {
         #[arg(long)]
         index: u64,
         /// Reason for skipping the entry. It is recorded for auditing.
-        #[arg(long, value_name = "TEXT", value_parser = super::supervisor::parse_reason)]
+        #[arg(long, value_name = "TEXT", value_parser = parse_reason)]
         reason: String,
         /// Skip the confirmation prompt.
         #[arg(long)]
@@ -96,7 +95,7 @@ pub enum NodeCommand {
         #[command(flatten)]
         drain: DrainArgs,
         /// Period over which to move clients gradually to other nodes.
-        #[arg(long, default_value = "30s", value_parser = super::tools::parse_duration, value_name = "DURATION")]
+        #[arg(long, default_value = "30s", value_parser = parse_duration, value_name = "DURATION")]
         spread: Duration,
     },
     /// Return a drained node to service, so that it can lead Raft groups and accept clients.
@@ -175,7 +174,7 @@ pub enum SiteCommand {
         #[command(flatten)]
         drain: DrainArgs,
         /// Period over which to move clients gradually to other sites.
-        #[arg(long, default_value = "1m", value_parser = super::tools::parse_duration, value_name = "DURATION")]
+        #[arg(long, default_value = "1m", value_parser = parse_duration, value_name = "DURATION")]
         spread: Duration,
         /// Move all clients immediately, for example to evacuate a building.
         #[arg(long, conflicts_with = "spread")]
@@ -301,7 +300,7 @@ pub struct DrillSiteArgs {
     #[arg(long, value_name = "SITE")]
     pub site: String,
     /// Length of the outage, from 10s to 8m.
-    #[arg(long = "for", default_value = "1m", value_parser = super::tools::parse_duration, value_name = "DURATION")]
+    #[arg(long = "for", default_value = "1m", value_parser = parse_duration, value_name = "DURATION")]
     pub duration: Duration,
     /// Save the result to this file and compare it with the previous result there. Defaults to a
     /// file in the user's state directory.
@@ -319,7 +318,7 @@ pub struct DrainArgs {
     /// Name of the node or site to drain.
     pub name: String,
     /// Reason for the drain. It is recorded and shown to other users.
-    #[arg(long, default_value = "maintenance", value_name = "TEXT", value_parser = super::supervisor::parse_reason)]
+    #[arg(long, default_value = "maintenance", value_name = "TEXT", value_parser = parse_reason)]
     pub reason: String,
     #[command(flatten)]
     pub operation: LongOperationArgs,

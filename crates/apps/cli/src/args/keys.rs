@@ -4,8 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-
-use super::{AdminTokenArgs, ConnectionArgs, tools};
+use cli_core::args::{ConnectionArgs, parse_duration};
 
 #[derive(Debug, Args)]
 pub struct TokenArgs {
@@ -31,7 +30,7 @@ pub struct JoinTokenArgs {
     #[arg(long, value_name = "SITE")]
     pub site: String,
     /// How long the token is valid, at most 24h.
-    #[arg(long, default_value = "1h", value_parser = tools::parse_duration, value_name = "DURATION")]
+    #[arg(long, default_value = "1h", value_parser = parse_duration, value_name = "DURATION")]
     pub ttl: Duration,
     /// Use the keys in a member's data directory instead of calling the cluster. The node may be
     /// running.
@@ -53,4 +52,18 @@ pub enum KeyCommand {
     ///
     /// All sessions, visitor tokens and join tokens become invalid. Remove a stolen node first.
     Rotate(ConnectionArgs),
+}
+
+/// Arguments of `antiphon token admin`.
+#[derive(Debug, Args)]
+pub struct AdminTokenArgs {
+    /// Node configuration file. Defaults to `antiphon.toml` if that file exists.
+    #[arg(long, env = "ANTIPHON_CONFIG", value_name = "FILE")]
+    pub config: Option<PathBuf>,
+    /// The node's data directory. Overrides the configuration.
+    #[arg(long, value_name = "DIR")]
+    pub data: Option<PathBuf>,
+    /// How long the token is valid, at most 24h.
+    #[arg(long, default_value = "1h", value_parser = parse_duration, value_name = "DURATION")]
+    pub ttl: Duration,
 }

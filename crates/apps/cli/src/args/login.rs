@@ -1,8 +1,8 @@
 //! Arguments of the commands that manage the CLI's own credentials.
 
 use clap::{Args, Subcommand};
-
-use super::{AddrArgs, ConnectionArgs, OutputFormat};
+use cli_core::args::{AddrArgs, ConnectionArgs};
+use cli_kit::OutputFormat;
 
 #[derive(Debug, Args)]
 pub struct LoginArgs {

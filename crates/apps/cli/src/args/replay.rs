@@ -5,8 +5,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-
-use super::ConnectionArgs;
+use cli_core::args::ConnectionArgs;
 
 /// The playback speed of recorded conversations.
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -4,25 +4,7 @@
 //! attempt. The actions are implemented in `queue`, `agent` and `conversation`.
 
 use clap::Args;
-
-use super::ConnectionArgs;
-
-/// The idempotency key of a request.
-#[derive(Clone, Debug, Default, Args)]
-pub struct IdempotencyArgs {
-    /// Idempotency key. To retry safely after a timeout, pass the request ID of the earlier
-    /// attempt.
-    #[arg(long, default_value = "", hide_default_value = true, value_name = "ID")]
-    pub request_id: String,
-}
-
-/// Parses a reason. Trims whitespace and rejects blank text.
-pub fn parse_reason(text: &str) -> Result<String, String> {
-    match text.trim() {
-        "" => Err("the reason must not be blank".to_owned()),
-        reason => Ok(reason.to_owned()),
-    }
-}
+use cli_core::args::{ConnectionArgs, IdempotencyArgs, parse_reason};
 
 #[derive(Debug, Args)]
 pub struct QueueActionArgs {

@@ -8,8 +8,10 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
 use clap_complete::Shell;
+use cli_core::args::{AddrArgs, ConnectionArgs, parse_duration};
+use cli_kit::OutputFormat;
 
-use super::{AddrArgs, ConnectionArgs, NodeConfigArgs, OutputFormat};
+use super::NodeConfigArgs;
 
 #[derive(Debug, Args)]
 pub struct CompletionArgs {
@@ -131,10 +133,10 @@ pub struct HistoricalReportArgs {
     #[arg(long, default_value_t = 7, value_parser = clap::value_parser!(u32).range(1..=3_650))]
     pub days: u32,
     /// First day to include (UTC), such as 2026-12-19.
-    #[arg(long, value_name = "DATE", value_parser = crate::date::parse_timestamp, conflicts_with = "days")]
+    #[arg(long, value_name = "DATE", value_parser = cli_core::date::parse_timestamp, conflicts_with = "days")]
     pub from: Option<u64>,
     /// Last day to include (UTC). Defaults to today.
-    #[arg(long, value_name = "DATE", value_parser = crate::date::parse_timestamp, requires = "from")]
+    #[arg(long, value_name = "DATE", value_parser = cli_core::date::parse_timestamp, requires = "from")]
     pub to: Option<u64>,
     /// Service level threshold for all rows: 10s, 20s, 30s, 1m, 2m or 5m.
     ///
@@ -170,10 +172,10 @@ pub struct WhatifArgs {
     pub routing: PathBuf,
     /// Include customers who arrived at or after this UTC time, such as 2026-12-19 or
     /// 2026-12-19T08:30.
-    #[arg(long, value_name = "TIME", value_parser = crate::date::parse_timestamp)]
+    #[arg(long, value_name = "TIME", value_parser = cli_core::date::parse_timestamp)]
     pub from: u64,
     /// Include customers who arrived before this UTC time. Defaults to now.
-    #[arg(long, value_name = "TIME", value_parser = crate::date::parse_timestamp)]
+    #[arg(long, value_name = "TIME", value_parser = cli_core::date::parse_timestamp)]
     pub to: Option<u64>,
     /// Data directory of a stopped node, or a copy of one. Defaults to the configured data
     /// directory.
@@ -195,26 +197,6 @@ pub struct WhatifArgs {
     /// Output format.
     #[arg(long, value_enum, default_value_t)]
     pub output: OutputFormat,
-}
-
-/// Parses a duration from 1 second to 24 hours, such as `90s`, `15m` or `2h`.
-pub(super) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let invalid =
-        || format!("`{text}` is not a valid duration; expected a value such as 90s, 15m or 2h");
-    let unit = text.chars().last().ok_or_else(invalid)?;
-    let seconds = match unit {
-        's' => 1,
-        'm' => 60,
-        'h' => 3_600,
-        _ => return Err(invalid()),
-    };
-    let number = text.strip_suffix(unit).unwrap_or_default();
-    let count: u64 = number.parse().map_err(|_| invalid())?;
-    let duration = count.checked_mul(seconds).ok_or_else(invalid)?;
-    match duration {
-        1..=86_400 => Ok(Duration::from_secs(duration)),
-        _ => Err(format!("`{text}` is out of range; expected 1s to 24h")),
-    }
 }
 
 #[cfg(test)]
@@ -239,25 +221,5 @@ mod tests {
             data("--data /a --data /b"),
             [PathBuf::from("/a"), PathBuf::from("/b")]
         );
-    }
-
-    #[test]
-    fn duration_requires_number_and_unit_within_range() {
-        assert_eq!(parse_duration("90s"), Ok(Duration::from_secs(90)));
-        assert_eq!(parse_duration("24h"), Ok(Duration::from_secs(86_400)));
-        for text in [
-            "",
-            "s",
-            "15",
-            "1.5h",
-            "-1s",
-            "0s",
-            "25h",
-            "9999999999999999999h",
-            "1d",
-            "1\u{e9}",
-        ] {
-            assert!(parse_duration(text).is_err(), "{text}");
-        }
     }
 }

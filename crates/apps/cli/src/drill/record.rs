@@ -7,15 +7,15 @@ use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::path::PathBuf;
 
+use cli_core::date;
+use cli_core::error::{self, CliError};
+use cli_core::table::{format_clock, new_table, or_dash, render_table};
 use cli_kit::latency::Percentiles;
 use client::Client;
 use client::api::{self, ConversationState, DrillView, GetStatusResponse};
 use serde::{Deserialize, Serialize};
 
 use super::probe::ProbeResults;
-use crate::date;
-use crate::error::{self, CliError};
-use crate::table::{format_clock, new_table, or_dash, render_table};
 
 /// The cells and agents that depend on a site.
 #[derive(Debug, Default)]

@@ -1,9 +1,9 @@
 //! `antiphon token admin`: creates an admin token from a node's disk.
 
+use cli_core::error::{CliError, Exit};
 use platform::real::Threads;
 
 use crate::args::AdminTokenArgs;
-use crate::error::{CliError, Exit};
 
 /// Prints the token, and nothing else, on stdout.
 pub fn admin_token(args: &AdminTokenArgs) -> Result<Exit, CliError> {

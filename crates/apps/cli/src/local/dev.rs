@@ -4,6 +4,8 @@
 //! and some commands to try. The nodes are started by the server's `dev` module, and sample data and
 //! traffic come from `demo`.
 
+use cli_core::error::{CliError, Exit};
+use cli_core::terminal::Terminal;
 use config::Config;
 use platform::Env;
 use platform::real::Threads;
@@ -12,11 +14,9 @@ use server::dev::{DevCluster, DevOptions, SITES};
 use telemetry::log::{LogContext, LogHandles};
 
 use crate::args::DevArgs;
-use crate::error::{CliError, Exit};
 use crate::local::process::{self, ShutdownSignals};
 use crate::local::{demo, node_failure, settings};
 use crate::permissions::restrict_data_dir;
-use crate::terminal::Terminal;
 
 pub fn dev(args: DevArgs, terminal: Terminal) -> Result<Exit, CliError> {
     let mut config = Config::default();

@@ -7,16 +7,17 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use cli_core::error::{CliError, Exit};
+use cli_core::table::{new_table, render_table};
+use cli_core::terminal::Terminal;
+use cli_kit::OutputFormat;
 use config::Config;
 use platform::Env;
 use platform::real::Threads;
 use tokio::time::{Instant, timeout};
 
-use crate::args::{OutputFormat, PreflightArgs};
-use crate::error::{CliError, Exit};
+use crate::args::PreflightArgs;
 use crate::local::{process, settings};
-use crate::table::{new_table, render_table};
-use crate::terminal::Terminal;
 
 /// Connection timeout, long enough for a peer on another continent.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);

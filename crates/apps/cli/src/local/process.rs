@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cli_core::error::{CliError, Exit};
 use config::{Config, LayeredConfig, LogFormat};
 use platform::real::{Production, Threads};
 use platform::{Env, Executor};
@@ -15,7 +16,6 @@ use server::{Node, NodeError, ProcessHandles};
 use telemetry::log::{LogContext, LogHandles, LogOptions, subscriber};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::error::{CliError, Exit};
 use crate::local::node_failure;
 use crate::local::settings::{self, ConfigLayers};
 use crate::permissions::restrict_data_dir;
@@ -75,7 +75,7 @@ pub fn init_logging(config: &Config, context: LogContext) -> Result<LogHandles, 
         color: terminal,
         context,
     };
-    let stderr = crate::stdio::detach()?;
+    let stderr = cli_core::stdio::detach()?;
     let (subscriber, mut logs) = subscriber(options, stderr.clone())
         .map_err(|error| settings::invalid(&error.to_string()))?;
     logs.output = Some(stderr);

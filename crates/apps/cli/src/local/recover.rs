@@ -3,14 +3,14 @@
 //! The command reports, for each Raft group, which data survives and which is lost. It changes
 //! nothing without `--accept-data-loss`. The `server` crate performs the recovery.
 
+use cli_core::date;
+use cli_core::error::{CliError, Exit};
+use cli_core::table::{new_table, render_table};
 use platform::real::Threads;
 use server::{NodeError, RecoverError, RecoveryPlan};
 
 use super::settings;
 use crate::args::RecoverArgs;
-use crate::date;
-use crate::error::{CliError, Exit};
-use crate::table::{new_table, render_table};
 
 /// Turns this node into a new single-node cluster. Without `--accept-data-loss`, only prints what would
 /// be lost and returns a refusal.

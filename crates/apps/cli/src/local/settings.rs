@@ -7,11 +7,11 @@
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
+use cli_core::error::{CliError, Exit};
 use config::{ConfigError, ConfigLoader, ConfigOrigin, ConfigSources, LayeredConfig};
 use tempfile::NamedTempFile;
 
 use crate::args::NodeConfigArgs;
-use crate::error::{CliError, Exit};
 
 /// The configuration file used when `--config` is not given.
 const DEFAULT_CONFIG_FILE: &str = "antiphon.toml";

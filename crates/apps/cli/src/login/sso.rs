@@ -6,6 +6,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use auth::v1::{FinishSsoRequest, StartSsoRequest};
+use cli_core::contexts::Token;
+use cli_core::error::{CliError, Exit};
 use client::Client;
 use platform::real::Tcp;
 use platform::{BoxConn, Listener, Network as _};
@@ -13,8 +15,6 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::time::timeout;
 
 use super::Session;
-use crate::contexts::Token;
-use crate::error::{CliError, Exit};
 
 /// How long the user has to sign in with the provider.
 const SIGN_IN_TIMEOUT: Duration = Duration::from_secs(300);

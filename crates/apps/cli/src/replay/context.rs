@@ -6,6 +6,8 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use cli_core::connection::{Target, host_and_port};
+use cli_core::error::CliError;
 use client::api::{self, ErrorReason};
 use client::{Client, Options, RETRY_FOR_MAX, Transcript};
 use indicatif::ProgressBar;
@@ -17,8 +19,6 @@ use super::event_router::AgentEventRouter;
 use super::player::{PROGRESS_TIMEOUT, RETRY_DELAY};
 use super::stats::ReplayStats;
 use crate::args::ReplaySpeed;
-use crate::connection::{Target, host_and_port};
-use crate::error::CliError;
 
 /// Simulated typing speed, in characters per second.
 const TYPING_CHARS_PER_S: f64 = 5.0;

@@ -5,15 +5,15 @@
 
 use std::path::Path;
 
+use cli_core::connection::CliConnection;
+use cli_core::error::{CliError, Exit};
+use cli_core::json;
+use cli_core::output::sanitize;
+use cli_core::terminal::Terminal;
+use cli_kit::OutputFormat;
 use client::api::{self, DifferenceKind};
 
 use super::{read, validation_failure};
-use crate::args::OutputFormat;
-use crate::connection::CliConnection;
-use crate::error::{CliError, Exit};
-use crate::json;
-use crate::output::sanitize;
-use crate::terminal::Terminal;
 
 pub async fn diff(conn: &CliConnection, file: &Path, terminal: Terminal) -> Result<Exit, CliError> {
     let toml = read(file)?;

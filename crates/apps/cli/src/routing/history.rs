@@ -5,18 +5,18 @@
 
 use std::path::Path;
 
+use cli_core::connection::CliConnection;
+use cli_core::error::{CliError, Exit};
+use cli_core::json;
+use cli_core::table::{format_duration, new_table, render_table};
+use cli_core::terminal::Terminal;
+use cli_kit::OutputFormat;
 use client::api;
 
 use super::{
     diff, format_validation_error, not_adopted_error, print_changes, update_error,
     version_not_found,
 };
-use crate::args::OutputFormat;
-use crate::connection::CliConnection;
-use crate::error::{CliError, Exit};
-use crate::json;
-use crate::table::{format_duration, new_table, render_table};
-use crate::terminal::Terminal;
 
 /// Lists the retained versions, newest first.
 pub async fn history(conn: &CliConnection) -> Result<Exit, CliError> {

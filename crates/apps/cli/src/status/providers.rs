@@ -6,11 +6,10 @@
 use std::time::Duration;
 
 use channels::v1::{ChannelHealth, ListChannelsRequest, ListChannelsResponse};
-
-use crate::channel;
-use crate::connection::CliConnection;
-use crate::table::pluralize;
-use crate::terminal::Terminal;
+use cli_core::connection::CliConnection;
+use cli_core::table::pluralize;
+use cli_core::terminal::Terminal;
+use cli_services::channel;
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -4,10 +4,9 @@
 //! Both show size, age and retention limits in the same format, even when they are empty. The
 //! `archive` module searches archives, and `verify` reads journals.
 
+use cli_core::table::{format_days_ago, format_number, new_table, or_dash, render_table};
+use cli_core::terminal::Terminal;
 use client::api;
-
-use crate::table::{format_days_ago, format_number, new_table, or_dash, render_table};
-use crate::terminal::Terminal;
 
 /// Formats the SIZE, OLDEST and RETENTION columns.
 fn retention_columns(

@@ -6,17 +6,17 @@
 
 use std::collections::BTreeMap;
 
-use client::api::{self, Health};
-
-use super::retention;
-use crate::date;
-use crate::output::sanitize;
-use crate::queue;
-use crate::table::{
+use cli_core::date;
+use cli_core::output::sanitize;
+use cli_core::table::{
     format_clock, format_duration, format_number, format_percent, new_table, or_dash, pluralize,
     render_table,
 };
-use crate::terminal::Terminal;
+use cli_core::terminal::Terminal;
+use client::api::{self, Health};
+
+use super::retention;
+use crate::queue;
 
 /// The number of leading characters of the cluster ID to show.
 const ID_CHARS: usize = 8;

@@ -7,12 +7,11 @@
 
 use std::time::Duration;
 
+use cli_core::error::{CliError, Exit};
+use cli_core::table::{format_duration, pluralize};
 use client::CallError;
 use client::api::{self, Health};
 use tokio::time::{Instant, sleep, timeout_at};
-
-use crate::error::{CliError, Exit};
-use crate::table::{format_duration, pluralize};
 
 /// The interval between polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -9,11 +9,10 @@ use std::io::{Read as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
+use cli_core::error::{CliError, Exit};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use sha2::{Digest as _, Sha256};
-
-use crate::error::{CliError, Exit};
 
 /// The top-level directory inside the archive.
 const ROOT_DIR: &str = "antiphon-support";

@@ -40,10 +40,11 @@ pub const CODEC: &str = "crates/model/codec/src/";
 /// The source of the `platform` crate.
 pub const PLATFORM: &str = "crates/base/platform/src/";
 /// Crates that may refer to a simulation: test tools, `whatif`, which simulates a workload, and the
-/// simulated channels of the demo.
+/// simulated channels of the demo, whose API is one of the public schemas.
 pub const SIMULATION_AWARE: &[&str] = &[
     "crates/apps/cli/src/local/demo",
     "crates/apps/cli/src/whatif.rs",
+    "crates/apps/public-schemas/",
     "crates/base/mutants/",
     "crates/routing/whatif/",
     "crates/services/channel-simulator/",

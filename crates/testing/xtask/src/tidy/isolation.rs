@@ -13,7 +13,9 @@ use crate::tree::TextFile;
 /// Crates whose code never runs inside a node.
 pub const NON_NODE_CRATES: &[&str] = &[
     "crates/apps/cli/",
+    "crates/apps/cli-core/",
     "crates/apps/cli-kit/",
+    "crates/apps/cli-services/",
     "crates/base/mutants/",
     "crates/protocol/proto-build/",
     "crates/routing/whatif/",

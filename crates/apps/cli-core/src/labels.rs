@@ -1,0 +1,29 @@
+//! The words that commands print for the state of a conversation.
+
+use client::api::{self, ConversationState};
+
+/// Returns a state in lowercase words, such as `on hold`.
+pub fn state_label(state: ConversationState) -> &'static str {
+    match state {
+        ConversationState::Unspecified => "unknown",
+        ConversationState::Bot => "bot",
+        ConversationState::Queued => "queued",
+        ConversationState::Offered => "offered",
+        ConversationState::Active => "active",
+        ConversationState::OnHold => "on hold",
+        ConversationState::WrapUp => "wrap-up",
+        ConversationState::Closed => "closed",
+        ConversationState::Abandoned => "abandoned",
+    }
+}
+
+/// Returns the state of a conversation with its flags, such as `queued (synthetic)`.
+pub fn state_with_flags(conversation: &api::ConversationSummary) -> String {
+    let label = state_label(conversation.state());
+    match (conversation.quarantined, conversation.synthetic) {
+        (true, true) => format!("{label} (quarantined, synthetic)"),
+        (true, false) => format!("{label} (quarantined)"),
+        (false, true) => format!("{label} (synthetic)"),
+        (false, false) => label.to_owned(),
+    }
+}

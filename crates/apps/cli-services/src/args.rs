@@ -1,0 +1,47 @@
+//! The arguments of the services' commands.
+//!
+//! The doc comments of subcommands and flags are the `--help` text and the source of the man pages.
+//! The description of each top-level command is in the command tree, in `cli`.
+
+mod attachment;
+mod callback;
+mod channel;
+mod credentials;
+mod customer;
+mod desk;
+mod hotline;
+mod incident;
+mod wallboard;
+mod webhook;
+mod widget;
+
+pub use self::attachment::AttachmentArgs;
+pub(crate) use self::attachment::{AttachmentCommand, AttachmentSettingsArgs};
+pub use self::callback::CallbackArgs;
+pub(crate) use self::callback::{CallbackCommand, CallbackRequestArgs, CallbackSettingsArgs};
+pub(crate) use self::channel::{
+    ChannelAccountArgs, ChannelCommand, ChannelRejectedArgs, ChannelSetArgs, DeliveryTargetArgs,
+};
+pub use self::channel::{ChannelArgs, DeliveryCommand};
+pub use self::credentials::{ApiKeyArgs, SecretArgs, UserArgs};
+pub(crate) use self::credentials::{
+    ApiKeyCommand, NameArgs, PasswordArgs, RightsArgs, RoleArg, SecretCommand, TotpCommand,
+    UserAddArgs, UserCommand,
+};
+pub use self::customer::CustomerArgs;
+pub(crate) use self::customer::{CrmArgs, CustomerCommand, DetailsArgs, IdentityArg};
+pub use self::desk::{CannedReplyArgs, TagArgs, TeamChatArgs};
+pub(crate) use self::desk::{CannedReplyCommand, TeamChatCommand};
+pub use self::hotline::HotlineArgs;
+pub(crate) use self::hotline::{HotlineCommand, HotlineSetArgs};
+pub use self::incident::{IncidentArgs, PlaybookArgs};
+pub(crate) use self::incident::{
+    IncidentCommand, IncidentDetailsArgs, IncidentKindArg, IncidentReadArgs, IncidentWriteArgs,
+    PlaybookCommand, PlaybookSetArgs, SeverityArg,
+};
+pub use self::wallboard::WallboardArgs;
+pub(crate) use self::wallboard::{ThresholdsArgs, WallboardCommand};
+pub use self::webhook::{EventArgs, WebhookArgs};
+pub(crate) use self::webhook::{EventCommand, WebhookAddArgs, WebhookCommand};
+pub use self::widget::WidgetArgs;
+pub(crate) use self::widget::{WidgetCommand, WidgetSetArgs};

@@ -1,0 +1,181 @@
+//! `antiphon attachment`: uploads and downloads the files of conversations, and sets their limits.
+
+use std::io::{Read as _, Write as _};
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use attachments::{SIZE_BYTES_MAX, v1 as api};
+use cli_core::args::ConnectionArgs;
+use cli_core::connection::{CliConnection, Target};
+use cli_core::error::{CliError, Exit};
+use cli_core::json;
+use cli_kit::OutputFormat;
+use reqwest::Method;
+use serde_json::Value;
+
+use crate::args::{AttachmentArgs, AttachmentCommand, AttachmentSettingsArgs};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time allowed for a transfer. It exceeds the server's limit.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(180);
+
+/// Runs `antiphon attachment`.
+pub async fn run(args: AttachmentArgs) -> Result<Exit, CliError> {
+    match args.command {
+        AttachmentCommand::Upload {
+            conversation,
+            file,
+            conn,
+        } => upload(conversation, &file, &conn).await?,
+        AttachmentCommand::Download {
+            conversation,
+            id,
+            file,
+            conn,
+        } => {
+            let request = api::GetDownloadRequest {
+                conversation_id: conversation,
+                attachment_id: id,
+            };
+            download(request, &file, &conn).await?;
+        }
+        AttachmentCommand::Settings(args) => settings(args).await?,
+    }
+    Ok(Exit::Ok)
+}
+
+async fn upload(conversation: String, file: &Path, conn: &ConnectionArgs) -> Result<(), CliError> {
+    let mut bytes = Vec::new();
+    std::fs::File::open(file)
+        .and_then(|opened| opened.take(SIZE_BYTES_MAX + 1).read_to_end(&mut bytes))
+        .map_err(|error| CliError::unreadable(file, &error))?;
+    if bytes.len() as u64 > SIZE_BYTES_MAX {
+        let message = format!("{} is larger than {SIZE_BYTES_MAX} bytes", file.display());
+        return Err(CliError::new(message).with_reason("MESSAGE_TOO_LARGE"));
+    }
+    let name = file.file_name().unwrap_or_default();
+    let request = api::CreateUploadRequest {
+        conversation_id: conversation,
+        name: name.to_string_lossy().into_owned(),
+        size_bytes: bytes.len() as u64,
+    };
+    let target = Target::from_args(&conn.nodes)?;
+    let path = target.connect()?.call(request).await?.path;
+    let response = transfer(&target, Method::PUT, &path, bytes).await?;
+    let stored: Value = serde_json::from_slice(&response).context("the response is not JSON")?;
+    match conn.output {
+        OutputFormat::Json => out!("{stored:#}\n"),
+        OutputFormat::Table => outln!("{}", stored["id"].as_str().unwrap_or_default()),
+    }
+    Ok(())
+}
+
+async fn download(
+    request: api::GetDownloadRequest,
+    file: &Path,
+    conn: &ConnectionArgs,
+) -> Result<(), CliError> {
+    let target = Target::from_args(&conn.nodes)?;
+    let found = target.connect()?.call(request).await?;
+    let bytes = transfer(&target, Method::GET, &found.path, Vec::new()).await?;
+    std::fs::File::create_new(file)
+        .and_then(|mut created| created.write_all(&bytes))
+        .map_err(|error| CliError::unwritable(file, &error))?;
+    match conn.output {
+        OutputFormat::Json => json::print("GetDownloadResponse", &found)?,
+        OutputFormat::Table => eprintln!("saved {} bytes to {}", bytes.len(), file.display()),
+    }
+    Ok(())
+}
+
+/// Sends a request for a signed path to the first node that responds, and returns the body.
+pub(crate) async fn transfer(
+    target: &Target,
+    method: Method,
+    path: &str,
+    body: Vec<u8>,
+) -> Result<Vec<u8>, CliError> {
+    let mut failure = CliError::new("there is no address to connect to");
+    for address in &target.addresses {
+        let endpoint = target.endpoint(address);
+        let is_tls = endpoint.starts_with("https://");
+        let url = match is_tls {
+            true => format!("{endpoint}{path}"),
+            false => format!("http://{endpoint}{path}"),
+        };
+        let client = http_client(target, is_tls).context("cannot create an HTTP client")?;
+        let exchange = async {
+            let request = client.request(method.clone(), url).body(body.clone());
+            let response = request.send().await?;
+            reqwest::Result::Ok((response.status(), response.bytes().await?))
+        };
+        match exchange.await {
+            Ok((status, bytes)) if status.is_success() => return Ok(bytes.into()),
+            Ok((status, bytes)) => {
+                let error: Value = serde_json::from_slice(&bytes).unwrap_or_default();
+                return Err(
+                    match (error["message"].as_str(), error["reason"].as_str()) {
+                        (Some(message), Some(reason)) => CliError::new(message).with_reason(reason),
+                        _ => CliError::new(format!("{address} responded with {status}")),
+                    },
+                );
+            }
+            Err(error) => {
+                let cause = anyhow::Error::from(error.without_url());
+                failure = CliError::new(format!("cannot reach {address}: {cause:#}"));
+            }
+        }
+    }
+    Err(failure)
+}
+
+fn http_client(target: &Target, is_tls: bool) -> reqwest::Result<reqwest::Client> {
+    // This fails only if a provider is installed already.
+    drop(rustls::crypto::ring::default_provider().install_default());
+    let builder = reqwest::Client::builder()
+        .no_proxy()
+        .redirect(reqwest::redirect::Policy::none())
+        .connect_timeout(CONNECT_TIMEOUT)
+        .timeout(TRANSFER_TIMEOUT);
+    let builder = match target.ca_pem() {
+        Some(pem) => builder.tls_certs_only(reqwest::Certificate::from_pem_bundle(pem)?),
+        None if is_tls => builder,
+        // Plain HTTP must also work on a system without CA certificates.
+        None => builder.tls_certs_only([]),
+    };
+    builder.build()
+}
+
+async fn settings(args: AttachmentSettingsArgs) -> Result<(), CliError> {
+    let conn = CliConnection::from_args(&args.conn)?;
+    let read = || conn.client.call(api::GetAttachmentSettingsRequest {});
+    let mut current = read().await?;
+    if args.size_mib.is_some() || args.types.is_some() || args.retention_days.is_some() {
+        let old = current.settings.unwrap_or_default();
+        let request = api::SetAttachmentSettingsRequest {
+            request_id: args.idempotency.request_id,
+            settings: Some(api::AttachmentSettings {
+                size_bytes_max: args.size_mib.map_or(old.size_bytes_max, |mib| mib << 20),
+                allowed_types: args.types.unwrap_or(old.allowed_types),
+                retention_days: args.retention_days.unwrap_or(old.retention_days),
+            }),
+            revision: current.revision,
+        };
+        conn.client.call(request).await?;
+        current = read().await?;
+    }
+    if conn.output == OutputFormat::Json {
+        return json::print("GetAttachmentSettingsResponse", &current);
+    }
+    let settings = current.settings.unwrap_or_default();
+    match settings.size_bytes_max {
+        0 => outln!("size limit  0 (attachments are disabled)"),
+        bytes => outln!("size limit  {:.1} MiB", bytes as f64 / f64::from(1 << 20)),
+    }
+    outln!("retention   {} days", settings.retention_days);
+    for (at, media_type) in settings.allowed_types.iter().enumerate() {
+        outln!("{:12}{media_type}", if at == 0 { "types" } else { "" });
+    }
+    Ok(())
+}

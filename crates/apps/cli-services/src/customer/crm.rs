@@ -1,0 +1,91 @@
+//! `antiphon customer crm`: reads a customer's records from the CRM, and manages its endpoints.
+
+use cli_core::connection::CliConnection;
+use cli_core::error::{CliError, Exit};
+use cli_core::json;
+use cli_core::table::{new_table, or_dash, render_table};
+use cli_kit::OutputFormat;
+use customers::v1 as api;
+
+use super::{connect, find, submit};
+use crate::args::CrmArgs;
+
+pub async fn run(args: CrmArgs) -> Result<Exit, CliError> {
+    let conn = connect(&args.conn)?;
+    if let Some(customer) = &args.customer {
+        return records(&conn, customer).await;
+    }
+    let settings = conn.client.call(api::GetCrmSettingsRequest {}).await?;
+    let Some(url) = args.set.or(args.remove) else {
+        return list(&conn, &settings);
+    };
+    let mut endpoints = settings.endpoints;
+    let position = endpoints.iter().position(|it| it.url == url);
+    let endpoint = args.secret.map(|secret_name| api::CrmEndpoint {
+        url,
+        secret_name,
+        timeout_ms: args.timeout_ms.unwrap_or_default(),
+        accounts: args.accounts,
+    });
+    match (position, endpoint) {
+        (Some(at), Some(endpoint)) => endpoints[at] = endpoint,
+        (None, Some(endpoint)) => endpoints.push(endpoint),
+        (Some(at), None) => drop(endpoints.remove(at)),
+        (None, None) => {
+            return Err(
+                CliError::new("no endpoint has this URL").with_hint("antiphon customer crm")
+            );
+        }
+    }
+    let request = api::SetCrmSettingsRequest {
+        request_id: String::new(),
+        endpoints,
+        revision: settings.revision,
+    };
+    submit(&conn, request, "saved the CRM endpoints").await
+}
+
+fn list(conn: &CliConnection, settings: &api::GetCrmSettingsResponse) -> Result<Exit, CliError> {
+    match conn.output {
+        OutputFormat::Json => json::print("GetCrmSettingsResponse", settings)?,
+        OutputFormat::Table if settings.endpoints.is_empty() => outln!("  no CRM endpoints"),
+        OutputFormat::Table => {
+            let mut table = new_table(&["URL", "SECRET", "ACCOUNTS"]);
+            for it in &settings.endpoints {
+                table.add_row([&it.url, &it.secret_name, &or_dash(&it.accounts.join(","))]);
+            }
+            out!("{}", render_table(&table));
+        }
+    }
+    Ok(Exit::Ok)
+}
+
+async fn records(conn: &CliConnection, customer: &str) -> Result<Exit, CliError> {
+    let customer_id = find(&conn.client, customer).await?.customer_id;
+    let request = api::GetCrmRecordsRequest { customer_id };
+    let found = conn.client.call(request).await?;
+    if !found.configured {
+        let error = CliError::new("no CRM endpoint serves this customer's account");
+        return Err(error.with_hint("antiphon customer crm --set URL --secret NAME"));
+    }
+    if !found.error.is_empty() {
+        return Err(CliError::new(format!("the CRM failed: {}", found.error)));
+    }
+    match conn.output {
+        OutputFormat::Json => json::print("GetCrmRecordsResponse", &found)?,
+        OutputFormat::Table => {
+            let mut table = new_table(&["TYPE", "ID", "TITLE", "STATUS", "DATE", "AMOUNT>"]);
+            for (kind, records) in [
+                ("order", &found.orders),
+                ("warranty", &found.warranties),
+                ("return", &found.returns),
+            ] {
+                for it in records {
+                    table.add_row([kind, &it.id, &it.title, &it.status, &it.date, &it.amount]);
+                }
+            }
+            out!("{}", render_table(&table));
+        }
+    }
+    Ok(Exit::Ok)
+}

@@ -1,0 +1,163 @@
+//! `antiphon customer export`: writes everything about a customer to a directory.
+//!
+//! The directory is readable only by its owner, and gets its name only when it is complete.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+
+use attachments::v1::GetDownloadRequest;
+use cli_core::args::ConnectionArgs;
+use cli_core::connection::Target;
+use cli_core::error::{CliError, Exit};
+use cli_core::json;
+use cli_kit::OutputFormat;
+use client::{Client, api};
+use customers::v1::ExportCustomerRequest;
+use proto_api::v1::ErrorReason;
+use serde_json::json;
+
+use super::{connect, find};
+use crate::attachment;
+
+pub async fn run(args: &ConnectionArgs, customer: &str, to: &Path) -> Result<Exit, CliError> {
+    if to.exists() {
+        let message = format!("{} already exists", to.display());
+        return Err(CliError::usage(message).with_hint("--to with a new directory"));
+    }
+    let (client, target) = (connect(args)?.client, Target::from_args(&args.nodes)?);
+    let mut request = ExportCustomerRequest {
+        customer_id: find(&client, customer).await?.customer_id,
+        page_token: String::new(),
+    };
+    let partial = tempfile::Builder::new()
+        .permissions(fs::Permissions::from_mode(0o700))
+        .tempdir_in(to.parent().unwrap_or(to));
+    let partial = partial.map_err(|error| CliError::unwritable(to, &error))?;
+    let (dir, mut conversations, mut files) = (partial.path(), 0_u64, 0_u64);
+    loop {
+        let page = client.call(request.clone()).await?;
+        if request.page_token.is_empty() {
+            let profile = page.customer.unwrap_or_default();
+            let profile = json::to_value("antiphon.customers.v1.Customer", &profile)?;
+            write(&dir.join("profile.json"), format!("{profile:#}\n"))?;
+            write(&dir.join("records.json"), page.records_json)?;
+        }
+        for conversation in page.conversations {
+            let id = conversation.conversation_id;
+            let dir = dir.join("conversations").join(file_name(&id));
+            for (attachment, name) in transcript(&client, &id, &dir).await? {
+                let Some(bytes) = download((&client, &target), &id, &attachment).await? else {
+                    eprintln!("warning: the file {name} of {id} no longer exists");
+                    continue;
+                };
+                let name = file_name(&format!("{attachment:.12}-{name}"));
+                write(&dir.join("files").join(name), bytes)?;
+                files += 1;
+            }
+            conversations += 1;
+        }
+        if page.next_page_token.is_empty() {
+            break;
+        }
+        request.page_token = page.next_page_token;
+    }
+    fs::rename(dir, to).map_err(|error| CliError::unwritable(to, &error))?;
+    match args.output {
+        OutputFormat::Json => outln!(
+            "{}",
+            json!({"conversations": conversations, "files": files})
+        ),
+        OutputFormat::Table => {
+            let to = to.display();
+            eprintln!("wrote {to}; conversations: {conversations}, files: {files}");
+        }
+    }
+    Ok(Exit::Ok)
+}
+
+/// Makes text from the server safe as one path component, and keeps its extension.
+fn file_name(text: &str) -> String {
+    let is_safe = |it: char| it.is_alphanumeric() || matches!(it, '.' | '-');
+    let safe = text.replace(|it| !is_safe(it), "_");
+    let name = match safe.len() > 200 {
+        true => {
+            let (head, tail) = (safe.floor_char_boundary(180), safe.len() - 16);
+            [&safe[..head], &safe[safe.floor_char_boundary(tail)..]].concat()
+        }
+        false => safe,
+    };
+    name.trim_start_matches('.').to_owned()
+}
+
+fn write(path: &Path, content: impl AsRef<[u8]>) -> Result<(), CliError> {
+    let created = path.parent().map_or(Ok(()), fs::create_dir_all);
+    let written = created.and_then(|()| fs::write(path, content));
+    written.map_err(|error| CliError::unwritable(path, &error))
+}
+
+/// Writes a whole transcript with its notes, and returns the names of its files by ID.
+async fn transcript(
+    client: &Client,
+    id: &str,
+    dir: &Path,
+) -> Result<BTreeMap<String, String>, CliError> {
+    let mut all = api::SupervisorServiceGetTranscriptResponse::default();
+    loop {
+        let request = api::SupervisorServiceGetTranscriptRequest {
+            conversation_id: id.to_owned(),
+            after_sequence: all.items.last().map_or(0, |item| item.sequence),
+            after_note: all.notes.last().map_or(0, |note| note.number),
+            page_size: 0,
+        };
+        let page = client.call(request).await?;
+        all.conversation = page.conversation;
+        all.items.extend(page.items);
+        all.notes.extend(page.notes);
+        if !page.has_more && !page.has_more_notes {
+            break;
+        }
+    }
+    let value = json::to_value("SupervisorServiceGetTranscriptResponse", &all)?;
+    write(&dir.join("transcript.json"), format!("{value:#}\n"))?;
+    let mut files = BTreeMap::new();
+    for item in all.items {
+        if let Some(api::transcript_item::Content::Message(message)) = item.content {
+            files.extend(message.attachments.into_iter().map(|it| (it.id, it.name)));
+        }
+    }
+    Ok(files)
+}
+
+/// Fetches a file from the first node that serves it. Returns `None` if it no longer exists.
+async fn download(
+    (client, target): (&Client, &Target),
+    conversation_id: &str,
+    attachment_id: &str,
+) -> Result<Option<Vec<u8>>, CliError> {
+    let request = GetDownloadRequest {
+        conversation_id: conversation_id.to_owned(),
+        attachment_id: attachment_id.to_owned(),
+    };
+    let path = match client.call(request).await {
+        Err(error) if error.reason == ErrorReason::NotFound => return Ok(None),
+        found => found?.path,
+    };
+    match attachment::transfer(target, reqwest::Method::GET, &path, Vec::new()).await {
+        Err(error) if error.reason.as_deref() == Some("NOT_FOUND") => Ok(None),
+        fetched => fetched.map(Some),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn file_name_cannot_leave_the_directory() {
+        assert_eq!(file_name("../../etc/passwd"), "_.._etc_passwd");
+        let long = file_name(&format!("{}.pdf", "发票".repeat(50)));
+        assert!(long.len() <= 200 && long.ends_with(".pdf"));
+    }
+}

@@ -1,0 +1,28 @@
+//! The `antiphon` commands that call the APIs of the service crates.
+//!
+//! [`args`] defines their flags, and each command has a module with a `run` function. `cli` adds them
+//! to the command tree. This crate does not depend on `server`, so the two compile in parallel.
+
+#[macro_use]
+extern crate cli_core;
+
+pub mod api_key;
+pub mod args;
+pub mod attachment;
+pub mod audit;
+pub mod callback;
+pub mod canned_reply;
+pub mod channel;
+pub mod customer;
+pub mod delivery;
+pub mod event;
+pub mod hotline;
+pub mod incident;
+pub mod playbook;
+pub mod secret;
+pub mod tag;
+pub mod team_chat;
+pub mod user;
+pub mod wallboard;
+pub mod webhook;
+pub mod widget;
