@@ -735,3 +735,14 @@ impl Fixture {
         wait(2).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn healthy_channels_without_traffic_write_nothing() {
+    let node = Fixture::start().await;
+    let store = &node.context.store;
+    let revision = |group| *store.replica(group).unwrap().revisions().borrow();
+    wait(10).await;
+    let before = [0, 1, 2].map(revision);
+    wait(120).await;
+    assert_eq!([0, 1, 2].map(revision), before);
+}

@@ -511,23 +511,27 @@ impl<'a> Run<'a> {
                 Ok(provider_id) => String::from_utf8_lossy(&provider_id).into_owned(),
                 Err(error) => return Ok(self.handle_failure(&route, error)),
             };
-            let wall_ms = self.now_ms();
-            service.metrics.count_outbound(&route.account, "sent");
-            allowance.spend(purpose, wall_ms);
+            allowance.spend(purpose, self.now_ms());
             self.writes.put(&allowance.usage);
             self.allowance = Some(allowance.clone());
-            if sequence != 0 && !provider_id.is_empty() {
-                let sent_id = hash(&[&route.account, &provider_id]);
-                self.writes.put(&Sent {
-                    id: sent_id,
-                    conversation_id: id.clone(),
-                    sequence,
-                    wall_ms,
-                });
-            }
+            self.record_sent(&route.account, &provider_id, sequence);
             (self.progress.parts_sent, self.progress.attempts) = (index as u32 + 1, 0);
         }
         Ok(Outcome::Sent)
+    }
+
+    /// Counts a part that the provider accepted, and remembers its ID for delivery reports.
+    fn record_sent(&mut self, account: &str, provider_id: &str, sequence: u64) {
+        self.service.metrics.count_outbound(account, "sent");
+        if sequence != 0 && !provider_id.is_empty() {
+            let sent = Sent {
+                id: hash(&[account, provider_id]),
+                conversation_id: self.routing.conversation_id.clone(),
+                sequence,
+                wall_ms: self.now_ms(),
+            };
+            self.writes.put(&sent);
+        }
     }
 
     fn handle_failure(&mut self, route: &Route, error: ProviderError) -> Outcome {
