@@ -30,8 +30,8 @@ function icon(name) {
   const attributes = (text) => Object.fromEntries([...text.matchAll(/([\w-]+)="([^"]*)"/g)].map((match) => match.slice(1)));
   return `  "${name}": ${JSON.stringify([...shapes].map(([, tag, text]) => [tag, attributes(text)]))},\n`;
 }
-// The widget has a size limit, and so a list of its own.
-for (const list of ["icons", "widget-icons"]) {
+// The widget has a size limit, and so lists of its own: one for its first view, and one for the parts that load later.
+for (const list of ["icons", "widget-icons", "widget-extra-icons"]) {
   const icons = read(`tools/${list}.txt`).trim().split("\n").map(icon).join("");
   files.set(`${list}.js`, `// lucide-static ${version("lucide-static")}. See LICENSES.txt.\nexport const ICONS = {\n${icons}};\n`);
 }

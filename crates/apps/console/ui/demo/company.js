@@ -3,8 +3,10 @@
 import { icon } from "../components/icon.js";
 import { number } from "../lib/format.js";
 import { html } from "../lib/preact.js";
-import { openChat } from "./guide.js";
+import { Devices } from "./devices.js";
+import { openChat } from "./links.js";
 import { t } from "./messages.js";
+import { showsDevices } from "./simulation.js";
 
 /** Each picture is a sun and three layers of landscape, which `demo.css` colors. */
 const TRIPS = /** @type {const} */ ([
@@ -62,6 +64,7 @@ export function Company({ hasChat }) {
       <p class="row brand">${icon("globe")}Meridian Travel</p>
       <span class="badge outline end">${t("sample")}</span>
     </div>
+    ${showsDevices.value && html`<${Devices} />`}
     <section class="cover">
       <${Landscape} />
       <h1>${t("headline")}</h1>

@@ -15,7 +15,7 @@ const DURATION_MS = 120_000;
 const ONSET_MS = 20_000;
 const NAMES = /** @type {const} */ (["fra", "iad", "sha"]);
 /** A site cannot start or end its own drill, and cannot report on the others during it. */
-const ELSEWHERE = { avoidSite: SITE };
+export const ELSEWHERE = { avoidSite: SITE };
 
 /** When this browser's drill ends, or 0. The status does not report a drill until it is over. */
 const endsMs = storedSignal("demo.drill", 0);

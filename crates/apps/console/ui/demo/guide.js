@@ -2,26 +2,16 @@
 
 import { preferences } from "../app/preferences.js";
 import { icon } from "../components/icon.js";
-import { connection } from "../lib/connection.js";
 import { LANGUAGES, language } from "../lib/i18n.js";
 import { html } from "../lib/preact.js";
+import { ChannelDrill } from "./channel-drill.js";
 import { Drill } from "./drill.js";
+import { SignInLink, openChat } from "./links.js";
 import { t } from "./messages.js";
 
 /** @typedef {import("../lib/preact.js").Children} Children */
 
 const THEMES = /** @type {const} */ ([["", "monitor", "themeSystem"], ["light", "sun", "themeLight"], ["dark", "moon", "themeDark"]]);
-
-export function openChat() {
-  /** @type {{Antiphon?: {open(): void}}} */ (window).Antiphon?.open();
-}
-
-/** Opens the console in a new tab, at a site that answers. @param {{user: string, next: string, class?: string, children: Children}} props */
-function SignInLink({ user, next, class: classes = "btn", children }) {
-  return html`<a class=${classes} href="${connection.url.value}/sign-in?demo=${user}&next=${next}" target="_blank" rel="noopener">
-    ${children}<span class="sr"> ${t("newTab")}</span>
-  </a>`;
-}
 
 /** @param {{number: number, title: string, text: string, children: Children}} props */
 function Step({ number, title, text, children }) {
@@ -49,6 +39,7 @@ function Steps() {
         <${SignInLink} user="admin" next="/cluster">${icon("server")}${t("admin")}<//>
       </div>
     <//>
+    <${Step} number=${5} title=${t("channelTitle")} text=${t("channelText")}><${ChannelDrill} /><//>
   </ol>`;
 }
 

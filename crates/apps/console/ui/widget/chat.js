@@ -4,9 +4,10 @@ import { connection } from "../lib/connection.js";
 import { number } from "../lib/format.js";
 import { isSendKey } from "../lib/hooks.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../lib/preact.js";
-import { ConfirmEnd, Ended } from "./ending.js";
 import { t } from "./messages.js";
-import { Face, IconButton, MinimizeButton, Problem, authorName, catchFocus, companyText, icon, opensText, waitText } from "./parts.js";
+import {
+  Face, IconButton, MinimizeButton, Problem, authorName, catchFocus, companyText, extras, icon, opensText, waitText,
+} from "./parts.js";
 import { isIdentityRefused } from "./session.js";
 import { Transcript } from "./transcript.js";
 
@@ -50,7 +51,8 @@ function refusalText({ reason, metadata, customerText }) {
 }
 
 /** @param {{session: Session, onSent: () => void}} props */
-function Composer({ session: { draft, outbox, conversation }, onSent }) {
+function Composer({ session, onSent }) {
+  const [{ draft, outbox, conversation }, more] = [session, extras.value];
   const form = useRef(/** @type {HTMLFormElement | null} */ (null));
   useLayoutEffect(() => {
     const field = form.current?.querySelector("textarea");
@@ -67,40 +69,43 @@ function Composer({ session: { draft, outbox, conversation }, onSent }) {
   /** @param {Event} event */
   function send(event) {
     event.preventDefault();
-    const text = draft.peek().trim();
-    if (!text) return;
+    const [text, attachments] = [draft.peek().trim(), more ? more.takeFiles(session) : []];
+    if (!attachments || (!text && attachments.length === 0)) return;
     edit("");
-    outbox.add(text);
+    outbox.add(text, attachments);
     form.current?.querySelector("textarea")?.focus();
     onSent();
   }
-  return html`<form ref=${form} class="input write" onSubmit=${send}>
+  return html`${more && html`<${more.Tray} session=${session} />`}
+  <form ref=${form} class="input write" onSubmit=${send}>
     <textarea ref=${catchFocus} rows="1" dir="auto" enterkeyhint="send" aria-label=${t("message")} value=${draft.value}
       placeholder=${t(conversation.isWaiting.value ? "writeWaiting" : "write")}
       onInput=${(/** @type {{currentTarget: HTMLTextAreaElement}} */ event) => edit(event.currentTarget.value)}
       onKeyDown=${(/** @type {KeyboardEvent} */ event) => isSendKey(event) && send(event)} />
+    ${more && html`<${more.AttachButton} session=${session} />`}
     <button class="btn square primary" aria-label=${t("send")}>${icon("arrow-up")}</button>
   </form>`;
 }
 
-/** @param {{conversation: Conversation, onBack: () => void, onEnd: () => void}} props */
+/** @param {{conversation: Conversation, onBack?: () => void, onEnd: () => void}} props */
 function Header({ conversation, onBack, onEnd }) {
   const { summary, isWaiting, hasEnded } = conversation;
   const agent = isWaiting.value ? undefined : conversation.agent.value;
   const isHeld = summary.value?.state === "CONVERSATION_STATE_ON_HOLD";
   const status = hasEnded.value ? t("ended") : isWaiting.value ? t("finding") : isHeld ? t("held") : agent ? authorName() : t("writeToUs");
   return html`<header>
-    <${IconButton} label=${t("back")} name="chevron-left" onClick=${onBack} />
+    ${onBack && html`<${IconButton} label=${t("back")} name="chevron-left" onClick=${onBack} />`}
     <${Face} author=${agent} size="m" />
     <div class="grow"><h1 class="clip" dir="auto">${authorName(agent)}</h1><p class="sm clip" dir="auto">${status}</p></div>
-    ${summary.value && !hasEnded.value && html`<button type="button" class="btn small outlined" onClick=${onEnd}>${t("end")}</button>`}
+    ${summary.value && !hasEnded.value && extras.value &&
+      html`<button type="button" class="btn small outlined" onClick=${onEnd}>${t("end")}</button>`}
     <${MinimizeButton} />
   </header>`;
 }
 
-/** @param {{session: Session, onBack: () => void, onRestart: () => void}} props */
+/** @param {{session: Session, onBack?: () => void, onRestart?: () => void}} props */
 export function Chat({ session, onBack, onRestart }) {
-  const { conversation, outbox } = session;
+  const [{ conversation, outbox }, more] = [session, extras.value];
   const [confirmingId, setConfirmingId] = useState("");
   const scroller = useRef(/** @type {HTMLElement | null} */ (null));
   useEffect(() => {
@@ -110,7 +115,7 @@ export function Chat({ session, onBack, onRestart }) {
     return () => document.removeEventListener("visibilitychange", markRead);
   }, [conversation.items.value, conversation.shared.value]);
   function restart() {
-    onRestart();
+    onRestart?.();
     conversation.select("");
     outbox.refusal.value = undefined;
   }
@@ -121,6 +126,7 @@ export function Chat({ session, onBack, onRestart }) {
     <div aria-live="polite">
       ${connection.reconnecting.value && html`<p class="banner warn offline">${icon("wifi-off")}<span><b>${t("reconnecting")}</b> ${t("keepWriting")}</span></p>`}
     </div>
+    ${more && html`<${more.Notices} session=${session} canFold />`}
     <div ref=${scroller} class="thread" role="group" tabindex="0" aria-label=${t("history")}>
       <div class="pane">
         <${Transcript} session=${session} />
@@ -128,7 +134,8 @@ export function Chat({ session, onBack, onRestart }) {
           <${Face} author=${typist} /><p class="bubble typing"><i /><i /><i /><span class="sr">${t("typing", { name: authorName(typist) })}</span></p>
         </div>`}
         ${summary && conversation.isWaiting.value && html`<${Place} summary=${summary} />`}
-        ${conversation.hasEnded.value && html`<${Ended} conversation=${conversation} onRestart=${restart} />`}
+        ${more && html`<${more.Offers} session=${session} />`}
+        ${more && conversation.hasEnded.value && html`<${more.Ended} conversation=${conversation} onRestart=${onRestart && restart} />`}
       </div>
     </div>
     <div class="stack dock">
@@ -137,8 +144,8 @@ export function Chat({ session, onBack, onRestart }) {
       ${outbox.hasFailed.value && outbox.entries.value.length > 0 && html`<${Problem} text=${t("failed")}>
         <button type="button" class="btn small" onClick=${() => outbox.flush()}>${t("retry")}</button>
       <//>`}
-      ${!conversation.hasEnded.value && (confirmingId === summary?.conversationId
-        ? html`<${ConfirmEnd} conversation=${conversation} onCancel=${() => setConfirmingId("")} />`
+      ${!conversation.hasEnded.value && (more && confirmingId === summary?.conversationId
+        ? html`<${more.ConfirmEnd} conversation=${conversation} onCancel=${() => setConfirmingId("")} />`
         : html`<${Composer} session=${session} onSent=${() => scroller.current?.scrollTo(0, 0)} />`)}
     </div>`;
 }

@@ -5,7 +5,9 @@ import { connection } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
 import { t } from "./messages.js";
-import { Face, MinimizeButton, Problem, catchFocus, companyName, companyText, icon, opensText, refreshWidget, waitText, widget } from "./parts.js";
+import {
+  Face, MinimizeButton, Problem, catchFocus, companyName, companyText, extras, icon, opensText, refreshWidget, waitText, widget,
+} from "./parts.js";
 import { isIdentityRefused } from "./session.js";
 
 /** @typedef {import("./session.js").Session} Session */
@@ -54,7 +56,7 @@ function StartForm({ session, onStart }) {
 export function Home({ session, onStart }) {
   useQuery(async (signal) => document.hidden || refreshWidget(signal), [], REFRESH_MS);
   const [tone, heading, detail] = availability();
-  const greeting = companyText("greeting");
+  const [greeting, more] = [companyText("greeting"), extras.value];
   const hello = session?.name ? t("helloName", { name: session.name }) : t("hello");
   return html`<div class="home">
     <header class="hero">
@@ -66,6 +68,8 @@ export function Home({ session, onStart }) {
         <div><h3>${heading}</h3><p class="row detail muted"><span class="dot ${tone}" />${detail}</p></div>
         ${isIdentityRefused.value ? html`<${Problem} text=${t("identityRefused")} />` : session && html`<${StartForm} session=${session} onStart=${onStart} />`}
       </div>
+      ${more && html`<${more.Notices} session=${session} />`}
+      ${more && session && html`<${more.Offers} session=${session} onOpened=${onStart} />`}
       ${session?.conversation.hasEnded.value && html`<button type="button" class="box row option" onClick=${onStart}>
         <span class="tile accent">${icon("history")}</span><b class="grow">${t("lastChat")}</b>${icon("chevron-right")}
       </button>`}

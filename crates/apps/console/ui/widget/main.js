@@ -1,14 +1,12 @@
 // The entry point of the customer widget: the launcher, and the panel with its two views.
 
 import { connection } from "../lib/connection.js";
-import { language, matchLanguage } from "../lib/i18n.js";
 import { computed, effect, html, render, untracked, useLayoutEffect, useRef, useState } from "../lib/preact.js";
 import { Chat } from "./chat.js";
-import { accentTokens } from "./color.js";
 import { Home } from "./home.js";
 import { connectToHost, isEmbedded, isOpen, options, showFrame, toggle, wasToggled } from "./host.js";
 import { t } from "./messages.js";
-import { companyName, icon, refreshWidget, widget } from "./parts.js";
+import { applyAppearance, companyName, icon, loadExtras, refreshWidget, widget } from "./parts.js";
 import { identify, session } from "./session.js";
 
 function Panel() {
@@ -48,15 +46,6 @@ function App() {
   </main>`;
 }
 
-function applyAppearance() {
-  const { language: tag, theme } = options.value;
-  document.documentElement.lang = language.value = matchLanguage(tag ? [tag] : navigator.languages);
-  // The frame is transparent only while its root has the same color scheme as the `iframe` element.
-  document.body.dataset.theme = theme ?? "";
-  const tokens = accentTokens(widget.value?.appearance?.color || "#4347d9");
-  for (const [name, value] of Object.entries(tokens)) document.documentElement.style.setProperty(name, value);
-}
-
 async function start() {
   const info = connection.call("ConsoleService/GetConsoleInfo", {}, { anonymous: true, patienceMs: Infinity });
   [connection.info.value] = await Promise.all([info, refreshWidget(), connectToHost()]);
@@ -65,7 +54,7 @@ async function start() {
   const identity = computed(() => options.value.identity ?? "");
   identity.subscribe((jwt) => void identify(jwt));
 
-  // Most visitors never chat, and their pages make no further requests.
+  // Most visitors never chat, and their pages make no further calls.
   let isWatching = false;
   effect(() => {
     if (isWatching || !(isOpen.value || session.value?.conversation.id.value)) return;
@@ -78,3 +67,5 @@ async function start() {
 }
 
 await start();
+// This does not wait for the panel to open, because the node that served the page may be gone by then.
+await loadExtras();

@@ -11,11 +11,12 @@ import { isFromCustomer } from "./conversation.js";
 
 /**
  * The first attempt sets either `conversationId` or, to open a conversation, `introduction`.
- * @typedef {{requestId: string, text: string, sentMs: number, conversationId?: string, introduction?: object, isStored?: boolean}} Entry
+ * @typedef {{requestId: string, text: string, attachments?: api.Attachment[], sentMs: number, conversationId?: string,
+ *   introduction?: object, isStored?: boolean}} Entry
  */
 
 /** The reasons for which a message was certainly not stored, and a retry would not help. */
-const REFUSAL = /^(MESSAGE_|CONVERSATION_|QUEUE_|ACCOUNT_|FIELD_INVALID|WRONG_STATE)/;
+const REFUSAL = /^(MESSAGE_|CONVERSATION_|QUEUE_|ACCOUNT_|FIELD_INVALID|NOT_FOUND|WRONG_STATE)/;
 
 export class Outbox {
   entries = signal(/** @type {Entry[]} */ ([]));
@@ -55,10 +56,10 @@ export class Outbox {
     this.#signal.addEventListener("abort", () => stops.forEach((stop) => stop()));
   }
 
-  /** @param {string} text */
-  add(text) {
+  /** @param {string} text @param {api.Attachment[]} attachments */
+  add(text, attachments) {
     this.refusal.value = undefined;
-    this.entries.value = [...this.entries.peek(), { requestId: newId(), text, sentMs: Date.now() }];
+    this.entries.value = [...this.entries.peek(), { requestId: newId(), text, attachments, sentMs: Date.now() }];
     void this.flush();
   }
 
@@ -79,7 +80,7 @@ export class Outbox {
   }
 
   /** @param {Entry} entry */
-  async #send({ requestId, text, sentMs, conversationId, introduction }) {
+  async #send({ requestId, text, attachments, sentMs, conversationId, introduction }) {
     const { conversation } = this.#session;
     await this.#session.authorize();
     if (!conversationId && !introduction) {
@@ -87,7 +88,7 @@ export class Outbox {
       introduction = conversationId ? undefined : this.#session.introduction();
       this.#update(requestId, { conversationId, introduction });
     }
-    const [message, options] = [{ requestId, text, sentMs }, { signal: this.#signal }];
+    const [message, options] = [{ requestId, text, attachments, sentMs }, { signal: this.#signal }];
     const stored = introduction
       ? await connection.call("ConversationService/Open", { ...message, ...introduction }, options)
       : await connection.call("ConversationService/Send", { ...message, conversationId }, options);
@@ -104,9 +105,11 @@ export class Outbox {
 
   /** Returns the later messages too, because they must not overtake the refused one. @param {ApiError} refusal */
   #returnToComposer(refusal) {
-    const [{ draft }, entries] = [this.#session, this.entries.peek()];
+    const [{ draft, files }, entries] = [this.#session, this.entries.peek()];
+    const unsent = entries.filter((entry) => !entry.isStored);
     batch(() => {
-      draft.value = [...entries.filter((entry) => !entry.isStored).map((entry) => entry.text), draft.peek()].join("\n").trim();
+      draft.value = [...unsent.map((entry) => entry.text), draft.peek()].join("\n").trim();
+      files.value = [...unsent.flatMap((entry) => entry.attachments ?? []).map((attachment) => ({ attachment })), ...files.peek()];
       this.entries.value = entries.filter((entry) => entry.isStored);
       this.refusal.value = refusal;
     });

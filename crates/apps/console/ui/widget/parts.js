@@ -3,17 +3,37 @@
 import { Avatar } from "../components/text.js";
 import { connection } from "../lib/connection.js";
 import { dateTime, duration } from "../lib/format.js";
-import { language, stripBidiControls } from "../lib/i18n.js";
+import { language, matchLanguage, stripBidiControls } from "../lib/i18n.js";
 import { h, html, signal } from "../lib/preact.js";
 import { ICONS } from "../vendor/widget-icons.js";
-import { account, isEmbedded, toggle } from "./host.js";
+import { accentTokens } from "./color.js";
+import { account, isEmbedded, options, toggle } from "./host.js";
 import { t } from "./messages.js";
 
 export const widget = signal(/** @type {widget.GetWidgetResponse | undefined} */ (undefined));
 
+/** The parts that load after the first view. Messages work without them. */
+export const extras = signal(/** @type {typeof import("./extras/index.js") | undefined} */ (undefined));
+
+export async function loadExtras() {
+  const link = Object.assign(document.createElement("link"), { rel: "stylesheet", href: "/assets/widget/extras/extras.css" });
+  const styled = new Promise((resolve) => (link.onload = link.onerror = resolve));
+  document.head.append(link);
+  [extras.value] = await Promise.all([import("./extras/index.js").catch(() => undefined), styled]);
+}
+
 /** @param {AbortSignal} [signal] */
 export async function refreshWidget(signal) {
   widget.value = await connection.call("WidgetService/GetWidget", { account }, { anonymous: true, patienceMs: Infinity, signal });
+}
+
+export function applyAppearance() {
+  const { language: tag, theme } = options.value;
+  document.documentElement.lang = language.value = matchLanguage(tag ? [tag] : navigator.languages);
+  // The frame is transparent only while its root has the same color scheme as the `iframe` element.
+  document.body.dataset.theme = theme ?? "";
+  const tokens = accentTokens(widget.value?.appearance?.color || "#4347d9");
+  for (const [name, value] of Object.entries(tokens)) document.documentElement.style.setProperty(name, value);
 }
 
 /** Returns one of the company's own texts, or an empty string. @param {keyof widget.WidgetTexts} name */
@@ -40,8 +60,11 @@ export function opensText(wallMs) {
 }
 
 /** Returns an icon from `tests/console/tools/widget-icons.txt`. @param {keyof typeof ICONS} name */
-export function icon(name, size = "") {
-  const shapes = /** @type {[string, object][]} */ (ICONS[name]).map(([tag, attributes]) => h(tag, attributes));
+export const icon = (name, size = "") => drawIcon(ICONS[name], size);
+
+/** @param {unknown[]} parts An entry of a list of icons. @param {string} size */
+export function drawIcon(parts, size) {
+  const shapes = /** @type {[string, object][]} */ (parts).map(([tag, attributes]) => h(tag, attributes));
   return html`<svg class="icon ${size}" viewBox="0 0 24 24" aria-hidden="true">${shapes}</svg>`;
 }
 

@@ -34,19 +34,27 @@ export class Session {
   #stop = new AbortController();
   #verified;
   #visitor;
+  /** Fires when the session ends. */
+  signal = this.#stop.signal;
+  /** True if the token comes from a resume link, and reaches only one conversation. */
+  isResumed = false;
 
-  /** @param {api.Principal} [verified] The customer that the company vouches for. Absent for an anonymous visitor. */
-  constructor(verified) {
-    const key = `widget.${account}.${verified ? `customer.${verified.name}` : "anonymous"}`;
+  /** @param {{name: string, displayName: string}} [verified] The customer that the company vouches for. Absent for an anonymous visitor. */
+  constructor(verified, key = `widget.${account}.${verified ? `customer.${verified.name}` : "anonymous"}`) {
     this.#verified = verified;
     this.#visitor = storedSignal(`${key}.token`, { token: "", renewMs: 0 });
     /** What the visitor entered in the pre-chat form. */
     this.entered = storedSignal(`${key}.profile`, /** @type {{name?: string, email?: string}} */ ({}));
     this.draft = signal(load(`${key}.draft`, "", "sessionStorage"));
+    this.files = signal(load(`${key}.files`, /** @type {import("./extras/uploads.js").DraftFile[]} */ ([]), "sessionStorage"));
     this.conversation = new Conversation(key, this.#stop.signal);
     this.outbox = new Outbox(key, this, this.#stop.signal);
     const stops = [
       effect(() => save(`${key}.draft`, this.draft.value || undefined, "sessionStorage")),
+      effect(() => {
+        const stored = this.files.value.flatMap(({ attachment }) => (attachment ? [{ attachment }] : []));
+        save(`${key}.files`, stored.length > 0 ? stored : undefined, "sessionStorage");
+      }),
       effect(() => void (verified || (connection.token = this.#visitor.value.token))),
     ];
     this.#stop.signal.addEventListener("abort", () => stops.forEach((stop) => stop()));
@@ -130,7 +138,7 @@ export async function identify(identityJwt) {
   try {
     const verified = identityJwt ? await createToken({ identityJwt }, signal, Infinity) : undefined;
     if (signal.aborted) return;
-    if (verified) connection.token = verified.token;
+    if (verified && !session.peek()?.isResumed) connection.token = verified.token;
     isIdentityRefused.value = false;
     session.peek()?.outbox.flush();
     session.value = session.peek() ?? new Session(verified?.principal);

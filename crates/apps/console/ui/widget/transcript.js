@@ -5,9 +5,10 @@ import { dateTime, time } from "../lib/format.js";
 import { html, useState } from "../lib/preact.js";
 import { isFromCustomer } from "./conversation.js";
 import { t } from "./messages.js";
-import { Face, authorName, companyText, icon } from "./parts.js";
+import { Face, authorName, companyText, extras, icon } from "./parts.js";
 
 /** @typedef {keyof typeof RECEIPT_ICONS} Receipt */
+/** @typedef {{text: string, attachments?: api.Attachment[], lang: string}} Content */
 
 /** A longer text is folded, so that it does not push the rest of the conversation out of view. */
 const FOLD_CHARACTERS = 1_000;
@@ -35,20 +36,27 @@ function Foldable({ text, lang }) {
     </button>`;
 }
 
-/** @param {{text: string, lang: string, receipt?: Receipt}} props */
-function Outgoing({ text, lang, receipt }) {
+/** @param {Content} props */
+function Body({ text, attachments = [], lang }) {
+  const more = extras.value;
+  return html`${text && html`<${Foldable} text=${text} lang=${lang} />`}
+    ${attachments.map((attachment) => (more ? html`<${more.SentFile} attachment=${attachment} />` : html`<${MessageText} text=${attachment.name} />`))}`;
+}
+
+/** @param {Content & {receipt?: Receipt}} props */
+function Outgoing({ receipt, ...content }) {
   return html`<div class="msg out">
-    <p class="bubble"><span class="sr">${t("you")} </span><${Foldable} text=${text} lang=${lang} /></p>
+    <p class="bubble"><span class="sr">${t("you")} </span><${Body} ...${content} /></p>
     ${receipt && html`<p class="receipt row tight xs ${receipt}">${icon(RECEIPT_ICONS[receipt], "xs")}${t(receipt)}</p>`}
   </div>`;
 }
 
-/** @param {{text: string, lang: string, author?: api.CustomerAuthor, continues?: boolean}} props */
-function Incoming({ text, lang, author, continues }) {
+/** @param {Content & {author?: api.CustomerAuthor, continues?: boolean}} props */
+function Incoming({ author, continues, ...content }) {
   return html`<div class="msg ${continues ? "continues" : ""}">
     <p class=${continues ? "sr" : "author xs muted clip"} dir="auto">${authorName(author)}</p>
     <${Face} author=${author} />
-    <p class="bubble"><${Foldable} text=${text} lang=${lang} /></p>
+    <p class="bubble"><${Body} ...${content} /></p>
   </div>`;
 }
 
@@ -68,16 +76,17 @@ export function Transcript({ session: { conversation, outbox } }) {
     const { message, change, sequence } = item;
     if (change?.kind === "KIND_NOTICE") return html`<${Incoming} key=${at} text=${change.text} lang=${lang} />`;
     if (!message) return html`<${Change} key=${at} item=${item} />`;
+    const content = { text: message.text, attachments: message.attachments, lang };
     if (isFromCustomer(item)) {
       const receipt = item !== lastOwn ? undefined : Number(sequence) <= conversation.readByAgent.value ? "read" : "delivered";
-      return html`<${Outgoing} key=${message.requestId} text=${message.text} lang=${lang} receipt=${receipt} />`;
+      return html`<${Outgoing} key=${message.requestId} ...${content} receipt=${receipt} />`;
     }
     const continues = JSON.stringify(items[at - 1]?.message?.author) === JSON.stringify(message.author);
-    return html`<${Incoming} key=${at} text=${message.text} lang=${lang} author=${message.author} continues=${continues} />`;
+    return html`<${Incoming} key=${at} ...${content} author=${message.author} continues=${continues} />`;
   });
-  for (const { requestId, text, isStored } of pending) {
+  for (const { requestId, text, attachments, isStored } of pending) {
     const receipt = isStored ? "delivered" : outbox.hasFailed.value ? "notSent" : "sending";
-    rows.push(html`<${Outgoing} key=${requestId} text=${text} lang=${lang} receipt=${receipt} />`);
+    rows.push(html`<${Outgoing} key=${requestId} text=${text} attachments=${attachments} lang=${lang} receipt=${receipt} />`);
   }
   return html`<p class="event">${dateTime(items[0]?.wallMs ?? Date.now())}</p>
     <${Incoming} text=${companyText("greeting") || t("greeting")} lang=${document.documentElement.lang} />

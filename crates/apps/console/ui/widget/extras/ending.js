@@ -1,20 +1,18 @@
 // Ending a chat, and what follows it: the rating, and a new chat.
 
-import { Field } from "../components/field.js";
-import { connection } from "../lib/connection.js";
-import { useAction } from "../lib/hooks.js";
-import { html } from "../lib/preact.js";
+import { Field } from "../../components/field.js";
+import { connection } from "../../lib/connection.js";
+import { useAction } from "../../lib/hooks.js";
+import { html } from "../../lib/preact.js";
+import { Problem, authorName, catchFocus, icon } from "../parts.js";
 import { t } from "./messages.js";
-import { Problem, authorName, catchFocus, icon } from "./parts.js";
+import { extraIcon, focus } from "./parts.js";
 
-/** @typedef {import("./conversation.js").Conversation} Conversation */
+/** @typedef {import("../conversation.js").Conversation} Conversation */
 
 const SCORES = /** @type {const} */ ([["angry", "bad"], ["frown", "poor"], ["meh", "okay"], ["smile", "good"], ["laugh", "great"]]);
 /** How long the server normally accepts a rating. */
 const RATING_WINDOW_MS = 10 * 60_000;
-
-/** A ref that focuses its element. @param {HTMLElement | null} element */
-const focus = (element) => element?.focus();
 
 /** @param {{conversation: Conversation, onCancel: () => void}} props */
 export function ConfirmEnd({ conversation, onCancel }) {
@@ -50,7 +48,7 @@ function Survey({ conversation }) {
   return html`<form class="box lift stack survey" tabindex="-1" ref=${catchFocus} aria-labelledby="survey" onSubmit=${submit}>
     <h2 id="survey" class="wrap">${t("howWasIt", { name: authorName(conversation.agent.value) })}</h2>
     <div class="scale" role="radiogroup" aria-labelledby="survey">
-      ${SCORES.map(([face, label], at) => html`<label><input type="radio" name="score" value=${at + 1} required />${icon(face)}${t(label)}</label>`)}
+      ${SCORES.map(([face, label], at) => html`<label><input type="radio" name="score" value=${at + 1} required />${extraIcon(face)}${t(label)}</label>`)}
     </div>
     <${Field} label=${t("comment")} name="comment" maxlength="1000" dir="auto" autocomplete="off" />
     ${action.error && html`<${Problem} text=${t(action.error.reason === "CONVERSATION_CLOSED" ? "ratingTooLate" : "actionFailed")} />`}
@@ -61,7 +59,7 @@ function Survey({ conversation }) {
   </form>`;
 }
 
-/** @param {{conversation: Conversation, onRestart: () => void}} props */
+/** @param {{conversation: Conversation, onRestart?: () => void}} props */
 export function Ended({ conversation, onRestart }) {
   const { score = 0, endedWallMs = 0 } = conversation.summary.value ?? {};
   const survey = score > 0 ? "sent" : conversation.shared.value.survey;
@@ -70,6 +68,6 @@ export function Ended({ conversation, onRestart }) {
   if (!survey && isRecent && conversation.agent.value) return html`<${Survey} conversation=${conversation} />`;
   return html`<div class="stack after" tabindex="-1" ref=${catchFocus}>
     ${survey === "sent" && html`<p class="banner ok" role="status">${icon("circle-check")}${t("thanks")}</p>`}
-    <button type="button" class="btn big primary" onClick=${onRestart}>${icon("message-square")}${t("newChat")}</button>
+    ${onRestart && html`<button type="button" class="btn big primary" onClick=${onRestart}>${icon("message-square")}${t("newChat")}</button>`}
   </div>`;
 }

@@ -1,0 +1,53 @@
+// The sample customer Li Wei, and the calls that play their simulated messenger and mailbox.
+
+import { connection, newId, sleep } from "../lib/connection.js";
+import { signal } from "../lib/preact.js";
+import { ELSEWHERE } from "./drill.js";
+import { t } from "./messages.js";
+
+/** @typedef {{account: string, address: string}} Identity */
+
+export const CUSTOMER = "Li Wei";
+export const IDENTITIES = {
+  messenger: { account: "demo-wechat", address: "li-wei" },
+  mailbox: { account: "demo-mail", address: "li.wei@example.com" },
+};
+const QUEUE = "concierge";
+/** How long the sample question may take to open a conversation. */
+const OPENING_MS = 10_000;
+
+/** True once the newcomer has started the step about channels. */
+export const showsDevices = signal(false);
+
+/** @param {Identity} identity @param {AbortSignal} signal */
+export function listMessages(identity, signal) {
+  return connection.call("SimulatorService/ListSimulatedMessages", identity, { ...ELSEWHERE, signal });
+}
+
+/** @param {Identity} identity @param {string} text */
+export function write(identity, text) {
+  return connection.call("SimulatorService/SendSimulatedMessage", { requestId: newId(), ...identity, displayName: CUSTOMER, text }, ELSEWHERE);
+}
+
+/** Returns the open conversation that began in the messenger. @param {AbortSignal} [signal] */
+export async function findConversation(signal) {
+  const { conversations } = await connection.call("SupervisorService/ListConversations", { queue: QUEUE }, { ...ELSEWHERE, signal });
+  const { account, address } = IDENTITIES.messenger;
+  return conversations.find((it) => it.account === account && it.customer === address && !/WRAP_UP|CLOSED|ABANDONED/.test(it.state));
+}
+
+/** Sends the sample question, unless a conversation is open. Returns true if it did. */
+export async function askQuestion() {
+  if (await findConversation()) return false;
+  await write(IDENTITIES.messenger, t("sampleQuestion"));
+  return true;
+}
+
+/** Takes the messenger down or brings it back. An outage first gets a conversation to move. @param {boolean} down */
+export async function setOutage(down) {
+  if (down && (await askQuestion())) {
+    for (const deadline = Date.now() + OPENING_MS; Date.now() < deadline && !(await findConversation()); ) await sleep(300);
+  }
+  const request = { requestId: newId(), account: IDENTITIES.messenger.account, down };
+  await connection.call("SimulatorService/SetSimulatedOutage", request, ELSEWHERE);
+}

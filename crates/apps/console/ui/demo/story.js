@@ -1,0 +1,51 @@
+// The stages of a channel failover, each checked off when the cluster reports it.
+
+import { icon } from "../components/icon.js";
+import { connection } from "../lib/connection.js";
+import { useQuery } from "../lib/hooks.js";
+import { html } from "../lib/preact.js";
+import { ELSEWHERE } from "./drill.js";
+import { PageLink, SignInLink } from "./links.js";
+import { t } from "./messages.js";
+import { findConversation } from "./simulation.js";
+
+/** @param {AbortSignal} signal */
+async function loadStages(signal) {
+  const [conversation, options] = [await findConversation(signal), { ...ELSEWHERE, signal }];
+  if (!conversation) return undefined;
+  const [{ changes }, { notices }] = await Promise.all([
+    connection.call("DeliveryService/GetDelivery", { conversationId: conversation.conversationId }, options),
+    connection.call("IncidentService/GetStatusPage", {}, options),
+  ]);
+  const id = /ACTIVE|ON_HOLD/.test(conversation.state) ? conversation.agent : "";
+  const hasMoved = changes.some(({ cause }) => cause === "ROUTE_CHANGE_CAUSE_FAILOVER");
+  return {
+    // The demo's agents have their first names as IDs.
+    agent: id.charAt(0).toUpperCase() + id.slice(1),
+    hasMoved,
+    hasNotice: notices.some(({ downChannel, resolvedWallMs }) => downChannel && (hasMoved || !Number(resolvedWallMs))),
+    isBack: changes.at(-1)?.cause === "ROUTE_CHANGE_CAUSE_FAILBACK",
+  };
+}
+
+/** @param {{isDone?: boolean, text: string, children?: import("../lib/preact.js").Children}} props */
+function Stage({ isDone, text, children }) {
+  return html`<li class="row top ${isDone ? "done" : ""}">
+    ${icon(isDone ? "circle-check" : "clock")}
+    <p><span aria-atomic="true">${isDone && html`<span class="sr">${t("done")} </span>`}${text}</span> ${children}</p>
+  </li>`;
+}
+
+export function Story() {
+  const stages = useQuery(loadStages, [], 1_000).data;
+  const name = stages?.agent ?? "";
+  return html`<ol class="story" aria-label=${t("story")} aria-live="polite">
+    <${Stage} isDone=${!!stages} text=${t("storyWritten")} />
+    <${Stage} isDone=${!!name} text=${t(name ? "storyAccepted" : "storyWaiting", { name })}>
+      ${!name && html`<${SignInLink} user="mia" next="/desk" class="link">${t("signInAs", { name: "Mia" })}<//>`}
+    <//>
+    <${Stage} isDone=${stages?.hasMoved} text=${t(name ? "storyMovedWith" : "storyMoved", { name })} />
+    <${Stage} isDone=${stages?.hasNotice} text=${t("storyNotice")}><${PageLink} path="/status" class="link">${t("statusPage")}<//><//>
+    <${Stage} isDone=${stages?.isBack} text=${t("storyBack")} />
+  </ol>`;
+}

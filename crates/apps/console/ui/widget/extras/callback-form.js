@@ -1,0 +1,76 @@
+// The form that asks for a phone call or leaves a message.
+
+import { Field } from "../../components/field.js";
+import { connection, newId } from "../../lib/connection.js";
+import { useAction } from "../../lib/hooks.js";
+import { batch, html, useLayoutEffect, useRef } from "../../lib/preact.js";
+import { Problem } from "../parts.js";
+import { t } from "./messages.js";
+
+/** @typedef {import("../session.js").Session} Session */
+
+/** @type {Record<string, Parameters<typeof t>[0]>} */
+const PROBLEMS = { RESOURCE_EXHAUSTED: "callbackLimit", NOT_ALLOWED: "callbackWithdrawn", CONVERSATION_CLOSED: "callbackEnded" };
+const CONTROLS = { phone: { type: "tel", autocomplete: "tel" }, email: { type: "email", autocomplete: "email" } };
+
+/** Removes a number's punctuation, and accepts `00` and full-width digits. @param {string} text */
+const internationalNumber = (text) => text.normalize("NFKC").replace(/\(0\)|[\s\p{Cf}()./-]/gu, "").replace(/^00/, "+");
+
+/** Shows the conversation that a request has opened. Its first message has replaced the draft. @param {Session} session @param {string} id */
+function showOpened({ conversation, draft, outbox }, id) {
+  batch(() => {
+    conversation.select(id);
+    [draft.value, outbox.refusal.value] = ["", undefined];
+  });
+}
+
+/** @param {{session: Session, conversationId: string, method: "phone" | "email", onDone: () => void, onCancel: () => void}} props */
+export function CallbackForm({ session, conversationId, method, onDone, onCancel }) {
+  const action = useAction();
+  const form = useRef(/** @type {HTMLFormElement | null} */ (null));
+  /** Submitting the same values again completes the earlier request. */
+  const attempt = useRef({ content: "", requestId: "" });
+  useLayoutEffect(() => {
+    form.current?.querySelector("input")?.focus();
+    form.current?.scrollIntoView({ block: "nearest" });
+  }, []);
+
+  /** @param {SubmitEvent & {currentTarget: HTMLFormElement}} event */
+  function submit(event) {
+    event.preventDefault();
+    const values = new FormData(event.currentTarget);
+    const value = (/** @type {string} */ name) => String(values.get(name) ?? "").trim();
+    const { displayName, language } = session.introduction();
+    const address = method === "phone" ? { phone: internationalNumber(value("address")) } : { email: value("address") };
+    const request = { conversationId, ...address, text: value("text"), displayName: displayName || value("name"), language };
+    const content = JSON.stringify(request);
+    if (content !== attempt.current.content) attempt.current = { content, requestId: newId() };
+    void action.run(async () => {
+      const options = { signal: session.signal, patienceMs: 8_000 };
+      const response = await connection.call("CallbackService/RequestCallback", { ...request, requestId: attempt.current.requestId }, options);
+      onDone();
+      if (!conversationId) showOpened(session, response.conversationId);
+    });
+  }
+  /** @param {KeyboardEvent} event */
+  function cancelOnEscape(event) {
+    if (event.key !== "Escape" || event.isComposing) return;
+    event.stopPropagation();
+    onCancel();
+  }
+  const isInvalid = action.error?.reason === "FIELD_INVALID" && /phone|email/.test(action.error.metadata.field ?? "");
+  return html`<form ref=${form} class="box lift stack" aria-labelledby="callback" onSubmit=${submit} onKeyDown=${cancelOnEscape}>
+    <h2 id="callback">${t(`${method}Title`)}</h2>
+    <${Field} label=${t(`${method}Label`)} name="address" required maxlength="254" dir="ltr" ...${CONTROLS[method]}
+      defaultValue=${method === "email" ? session.email : ""} hint=${method === "phone" ? t("phoneHint") : undefined}
+      aria-invalid=${isInvalid ? "true" : undefined} />
+    ${!conversationId && !session.name && html`<${Field} label=${t("name")} name="name" maxlength="40" autocomplete="name" dir="auto" />`}
+    ${!conversationId && html`<${Field} label=${t("question")} as="textarea" name="text" required rows="3" maxlength="10000" dir="auto"
+      defaultValue=${session.draft.peek()} />`}
+    ${action.error && html`<${Problem} text=${t(isInvalid ? `${method}Invalid` : (PROBLEMS[action.error.reason] ?? "actionFailed"))} />`}
+    <div class="row">
+      <button class="btn big grow primary" aria-busy=${action.busy}>${t(`${method}Submit`)}</button>
+      <button type="button" class="btn big ghost" onClick=${onCancel}>${t("cancel")}</button>
+    </div>
+  </form>`;
+}

@@ -1,0 +1,10 @@
+// The parts of the widget that load after its first view, and so do not count against that view's size limit.
+//
+// Invariant: no file outside this folder imports one of its files statically, except the resume page.
+
+export { Ended, ConfirmEnd } from "./ending.js";
+export { Notices } from "./notices.js";
+export { Offers } from "./offers.js";
+export { SentFile } from "./sent-file.js";
+export { AttachButton, Tray } from "./tray.js";
+export { takeFiles } from "./uploads.js";

@@ -1,0 +1,45 @@
+// The images of a session's attachments. Each is downloaded at most once, and released when the session ends.
+
+import { fetchAttachment, isImage } from "../../lib/attachments.js";
+import { useEffect, useRef, useState } from "../../lib/preact.js";
+
+/** @typedef {import("../session.js").Session} Session */
+
+/** The object URLs by attachment ID. @type {WeakMap<Session, Map<string, string>>} */
+const previews = new WeakMap();
+
+/** @param {Session} session @param {api.Attachment} attachment @param {Blob} content */
+export function rememberPreview(session, { id, contentType }, content) {
+  const urls = previews.get(session) ?? new Map();
+  if (urls.has(id) || session.signal.aborted) return;
+  // With an image's type, the content cannot run as a page, whatever it is.
+  const url = URL.createObjectURL(new Blob([content], { type: contentType }));
+  previews.set(session, urls.set(id, url));
+  session.signal.addEventListener("abort", () => URL.revokeObjectURL(url));
+}
+
+/**
+ * Loads an image when the element with `ref` comes into view. `isShown` is false for other files and after a failure.
+ * @param {Session | undefined} session @param {api.Attachment | undefined} attachment
+ */
+export function usePreview(session, attachment) {
+  const ref = useRef(/** @type {HTMLElement | null} */ (null));
+  const [outcome, setOutcome] = useState(/** @type {"" | "loaded" | "failed"} */ (""));
+  const url = session && attachment && previews.get(session)?.get(attachment.id);
+  const isShown = !!attachment && isImage(attachment) && outcome !== "failed";
+  const [conversationId, onError] = [session?.conversation.id.value, () => setOutcome("failed")];
+  useEffect(() => {
+    if (!session || !attachment || !conversationId || !isShown || url || !ref.current) return undefined;
+    const observer = new IntersectionObserver((entries) => {
+      if (!entries.some((entry) => entry.isIntersecting)) return;
+      observer.disconnect();
+      fetchAttachment(conversationId, attachment.id, session.signal).then((content) => {
+        rememberPreview(session, attachment, content);
+        setOutcome("loaded");
+      }, onError);
+    });
+    observer.observe(ref.current);
+    return () => observer.disconnect();
+  }, [attachment?.id, conversationId]);
+  return { ref, url: isShown ? url : undefined, isShown, onError };
+}

@@ -1,0 +1,28 @@
+// A file in a message: its preview if it is an image, and its download.
+
+import { plain } from "../../components/text.js";
+import { fileSize, saveAttachment } from "../../lib/attachments.js";
+import { useAction } from "../../lib/hooks.js";
+import { html } from "../../lib/preact.js";
+import { session } from "../session.js";
+import { t } from "./messages.js";
+import { extraIcon } from "./parts.js";
+import { usePreview } from "./previews.js";
+
+/** @param {{attachment: api.Attachment}} props */
+export function SentFile({ attachment }) {
+  const [action, preview] = [useAction(), usePreview(session.value, attachment)];
+  const [conversationId, size] = [session.value?.conversation.id.value ?? "", fileSize(attachment.sizeBytes)];
+  return html`<button type="button" class="sent-file" ref=${preview.ref} disabled=${!conversationId} aria-busy=${action.busy}
+    aria-label=${t("download", { name: attachment.name, size })} onClick=${() => action.run(() => saveAttachment(conversationId, attachment))}>
+    ${preview.isShown && html`<span class="picture">${preview.url && html`<img src=${preview.url} alt="" onError=${preview.onError} />`}</span>`}
+    <span class="row">
+      ${!preview.isShown && html`<span class="tile accent">${extraIcon("file-text")}</span>`}
+      <span class="grow"><b class="clip">${plain(attachment.name)}</b><span class="muted sm">${size}</span></span>
+      ${extraIcon("download")}
+    </span>
+  </button>
+  ${action.error && html`<span class="file-problem sm" role="alert">
+    ${t(action.error.reason === "NOT_FOUND" ? "fileGone" : "downloadFailed")}
+  </span>`}`;
+}
