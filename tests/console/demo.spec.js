@@ -77,6 +77,56 @@ test("a newcomer chats, answers, takes Frankfurt down and keeps chatting", async
   await expect.poll(isFailedOver).toBe(false);
 });
 
+test("a newcomer takes WeChat down, and the conversation moves to the mailbox and back", async ({ demo, page, context }) => {
+  test.slow();
+  await page.goto(demo.urls.fra);
+  const [guide, widget] = [page.getByRole("complementary"), widgetOf(page)];
+  const [messenger, mailbox] = ["WeChat", "Mailbox"].map((name) => page.getByRole("log", { name }));
+  const stage = (text) => page.getByRole("list", { name: "What happens" }).getByRole("listitem").filter({ hasText: text });
+  await guide.getByRole("button", { name: "Write as Li Wei" }).click();
+  await expect(page.getByText("Both providers are simulated")).toBeVisible();
+  await expect(messenger).toContainText("Can I move my Guilin trip to May?");
+  await expect(stage("Li Wei writes")).toContainText("Done");
+  const [desk] = await Promise.all([context.waitForEvent("page"), stage("An agent accepts").getByRole("link").click()]);
+  await expect(desk.getByRole("button", { name: /^Status:/ })).toBeVisible({ timeout: 60_000 });
+  await goReady(desk);
+  await acceptOffer(desk);
+  await reply(desk, "Of course. Which week?");
+  await expect(messenger).toContainText("Of course. Which week?");
+
+  await test.step("the same agent continues by email", async () => {
+    await expect(stage("moves to email")).not.toContainText("Done");
+    await guide.getByRole("button", { name: "Take WeChat down" }).click();
+    await expect(stage("moves to email")).toHaveText(/Done.*still with Mia/);
+    await expect(mailbox.getByRole("link")).toHaveAttribute("href", /\/resume#./);
+    await reply(desk, "The second week has seats.");
+    await expect(mailbox).toContainText("The second week has seats.");
+    await page.getByLabel("Reply by email").fill("The second week, please.");
+    await page.getByLabel("Reply by email").press("Enter");
+    await expect(deskTranscript(desk).getByText("The second week, please.")).toHaveCount(1);
+    await expect(messenger).not.toContainText("second week");
+  });
+
+  await test.step("other customers see the notice", async () => {
+    await expect(widget.getByText("WeChat is currently unavailable")).toBeVisible();
+    await expect(stage("see a notice")).toContainText("Done");
+    await expectAccessible(page, "demo-channel-down");
+    const [status] = await Promise.all([context.waitForEvent("page"), stage("see a notice").getByRole("link").click()]);
+    await expect(status.getByText("WeChat is currently unavailable")).toBeVisible();
+    await status.close();
+    await guide.getByRole("combobox").selectOption("de");
+    await expect(widget.getByText("WeChat ist derzeit nicht verfügbar")).toBeVisible();
+    await expectAccessible(page, "demo-channel-down-de");
+    await guide.getByRole("combobox").selectOption("en");
+  });
+
+  await guide.getByRole("button", { name: "Bring WeChat back" }).click();
+  await expect(widget.getByText("WeChat is currently unavailable")).toBeHidden();
+  await expect(stage("moves back")).toContainText("Done", { timeout: 60_000 });
+  await reply(desk, "You are booked.");
+  await expect(messenger).toContainText("You are booked.");
+});
+
 test("without the demo, the page says so", async ({ page, cluster }) => {
   await page.goto(cluster.url);
   await expect(page.getByRole("status")).toContainText("without --no-demo");

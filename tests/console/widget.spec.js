@@ -1,39 +1,14 @@
 // The customer widget on a company's page. The agent's side is played through the API.
 
-import { createHmac } from "node:crypto";
 import { gzipSync } from "node:zlib";
 
-import { serverStream } from "../../crates/apps/console/ui/lib/connect.js";
 import { accentTokens } from "../../crates/apps/console/ui/widget/color.js";
 import { extendRoutingConfig } from "./support/cluster.js";
 import { HOSTILE, createTeam, expect, expectAccessible, newId, test } from "./support/fixtures.js";
-import { openWidget, publishHostPage, send, transcript, widgetOf } from "./support/widget.js";
+import { identitySigner, logInAgent, openWidget, publishHostPage, send, transcript, widgetOf } from "./support/widget.js";
 
 const texts = (widget) => transcript(widget).locator(".message-text");
 const button = (widget, name) => widget.getByRole("button", { name, exact: true });
-
-/** Logs the team's agent in as ready until `page` closes, and returns their actions. */
-async function logInAgent({ api, url }, { agent }, page) {
-  const hello = { agent, requestId: newId(), deviceId: newId(), status: { ready: true } };
-  const stop = new AbortController();
-  const responses = serverStream(url, "AgentService/AgentSession", { hello }, { token: "dev", signal: stop.signal });
-  const next = async (kind) => (await responses.next()).value[kind] ?? next(kind);
-  const { session } = await next("welcome");
-  const call = (method, request) => api(`AgentService/${method}`, { agent, session, ...request });
-  const timer = setInterval(() => call("Heartbeat").catch(() => {}), 1_000);
-  page.on("close", () => (clearInterval(timer), stop.abort()));
-  let owned;
-  return {
-    /** Accepts the next offer, and returns its conversation's ID. */
-    async accept() {
-      const { offerId, ownerEpoch } = await next("offer");
-      owned = await call("AcceptOffer", { requestId: newId(), offerId, ownerEpoch });
-      return owned.conversationId;
-    },
-    reply: (text) => call("Reply", { ...owned, requestId: newId(), text }),
-    indicate: (request) => call("SendIndicator", { conversationId: owned.conversationId, ...request }),
-  };
-}
 
 test("a customer waits, chats in two tabs, ends the chat and rates it", async ({ page, context, cluster }) => {
   const team = await createTeam(cluster, { queueOptions: 'texts = { no_agents = "We will be with you soon." }' });
@@ -215,13 +190,7 @@ test("hostile text is harmless on a phone and in a web view", async ({ page, clu
 });
 
 test("a customer never sees the previous person's conversation", async ({ page, cluster, team }) => {
-  const secret = newId();
-  await cluster.api("SecretService/SetSecret", { requestId: newId(), name: `identity-${team.account}`, value: secret });
-  function jwt(sub, key = secret) {
-    const parts = [{ alg: "HS256" }, { sub, name: sub, exp: Math.floor(Date.now() / 1000) + 600, jti: newId() }];
-    const signed = parts.map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
-    return `${signed}.${createHmac("sha256", key).update(signed).digest("base64url")}`;
-  }
+  const jwt = await identitySigner(cluster, team.account);
   const identify = (identity) => page.locator("script").evaluate((script, value) => (script.dataset.identity = value), identity);
   const urls = [];
   page.on("request", (request) => urls.push(request.url()));
@@ -293,16 +262,26 @@ test("the home view follows the queue, and names the opening time in the custome
 });
 
 test("the widget is small, and loads only on allowed origins", async ({ page, cluster, team }) => {
-  const files = new Set();
+  const download = async (url) => Buffer.from(await (await fetch(url)).arrayBuffer());
+  const gzipped = async (urls) => (await Promise.all(urls.map(download))).reduce((sum, body) => sum + gzipSync(body).length, 0);
+  const [files, held, isLater] = [new Set(), [], (url) => /\/extras\/(index\.js|extras\.css)$/.test(String(url))];
   page.on("request", (request) => request.method() === "GET" && request.url().startsWith(cluster.url) && files.add(request.url()));
-  const widget = await openWidget(page, cluster, team.account);
+  // The first load is everything that a chat needs while the later parts are held back.
+  await page.route(isLater, (route) => held.push(route));
+  await page.goto(await publishHostPage(cluster, team.account), { waitUntil: "commit" });
+  await expect.poll(() => held.length, "the later parts are requested before the panel opens").toBe(2);
+  const widget = widgetOf(page);
+  await button(widget, "Open chat").click();
   await send(widget, "Hello");
   await expect(widget.getByText("Your place in line")).toBeVisible();
-  const download = async (url) => Buffer.from(await (await fetch(url)).arrayBuffer());
-  const bytes = (await Promise.all([...files].map(download))).reduce((sum, body) => sum + gzipSync(body).length, 0);
-  console.log(`The widget loads ${files.size} files with ${bytes} gzipped bytes.`);
-  expect(files.size).toBeGreaterThan(20);
-  expect(bytes).toBeLessThan(60_000);
+  const first = [...files].filter((url) => !isLater(url));
+  await Promise.all(held.map((route) => route.continue()));
+  await expect(button(widget, "Attach files")).toBeVisible();
+  const [firstBytes, allBytes] = [await gzipped(first), await gzipped([...files])];
+  console.log(`The widget loads ${first.length} files with ${firstBytes} gzipped bytes first, and ${files.size} with ${allBytes} in all.`);
+  expect(first.length).toBeGreaterThan(20);
+  expect(firstBytes).toBeLessThan(60_000);
+  expect(allBytes).toBeLessThan(90_000);
   expect((await download(`${cluster.url}/widget.js`)).length).toBeLessThan(3_000);
 
   await page.evaluate(() => postMessage({ type: "resize", width: "1px", height: "1px", title: "Forged" }, "*"));

@@ -1,8 +1,10 @@
 // Drives the customer widget on a company's page. The locators work in every language.
 
+import { createHmac } from "node:crypto";
 import { once } from "node:events";
 import { createServer } from "node:http";
 
+import { serverStream } from "../../../crates/apps/console/ui/lib/connect.js";
 import { expect, newId } from "./fixtures.js";
 
 /** The company's pages by path. */
@@ -73,3 +75,37 @@ export async function send(widget, text) {
 
 /** Returns the list of messages and events. Each message's text is a `.message-text`. */
 export const transcript = (widget) => widget.getByRole("log");
+
+/** Logs the team's agent in as ready until `page` closes, and returns their actions. */
+export async function logInAgent({ api, url }, { agent }, page) {
+  const hello = { agent, requestId: newId(), deviceId: newId(), status: { ready: true } };
+  const stop = new AbortController();
+  const responses = serverStream(url, "AgentService/AgentSession", { hello }, { token: "dev", signal: stop.signal });
+  const next = async (kind) => (await responses.next()).value[kind] ?? next(kind);
+  const { session } = await next("welcome");
+  const call = (method, request) => api(`AgentService/${method}`, { agent, session, ...request });
+  const timer = setInterval(() => call("Heartbeat").catch(() => {}), 1_000);
+  page.on("close", () => (clearInterval(timer), stop.abort()));
+  let owned;
+  return {
+    /** Accepts the next offer, and returns its conversation's ID. */
+    async accept() {
+      const { offerId, ownerEpoch } = await next("offer");
+      owned = await call("AcceptOffer", { requestId: newId(), offerId, ownerEpoch });
+      return owned.conversationId;
+    },
+    reply: (text, attachments) => call("Reply", { ...owned, requestId: newId(), text, attachments }),
+    indicate: (request) => call("SendIndicator", { conversationId: owned.conversationId, ...request }),
+  };
+}
+
+/** Stores an account's identity secret, and returns a function that signs a customer's JWT with it, or with another key. */
+export async function identitySigner({ api }, account) {
+  const secret = newId();
+  await api("SecretService/SetSecret", { requestId: newId(), name: `identity-${account}`, value: secret });
+  return (sub, key = secret) => {
+    const parts = [{ alg: "HS256" }, { sub, name: sub, exp: Math.floor(Date.now() / 1000) + 600, jti: newId() }];
+    const signed = parts.map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
+    return `${signed}.${createHmac("sha256", key).update(signed).digest("base64url")}`;
+  };
+}

@@ -1,6 +1,6 @@
 // Measures the console in a real browser against `antiphon dev`, and prints each figure next to its target.
 //
-// Usage: npm run bench [-- start messages transcript wallboard]
+// Usage: npm run bench [-- start messages transcript wallboard notice]
 //
 // MESSAGES sets how many messages are timed in each direction.
 //
@@ -13,12 +13,15 @@ import { extendRoutingConfig } from "../support/cluster.js";
 import { acceptOffer, goReady } from "../support/desk.js";
 import { createTeam, newId, signIn } from "../support/fixtures.js";
 import { openWidget, send } from "../support/widget.js";
+import { watchNotices } from "./long-poll.js";
 import { runParts } from "./parts.js";
 
 const LOADS = 5;
 const MESSAGES = Number(process.env.MESSAGES ?? 100);
 const TRANSCRIPT_MESSAGES = 2_000;
 const AGENTS = 1_000;
+const WIDGETS = 1_000;
+const NOTICE_TARGET_MS = 2_000;
 const WATCH_MS = 10_000;
 /** The longest acceptable wait for a screen, and for the response to an input. */
 const [LOAD_TARGET_MS, RESPONSE_TARGET_MS] = [1_000, 100];
@@ -215,5 +218,28 @@ async function wallboard({ cluster, newPage }) {
   reportLatency(`${label}: filter keystroke to frame`, await timeKeys(page.getByRole("searchbox"), [...search, ...search]));
 }
 
-await runParts({ start, messages, transcript, wallboard });
+/** Times a notice from the start of the call that opens its incident. The widgets are spread over the sites. */
+async function notice({ cluster, newPage }) {
+  const [{ account }, text] = [await createTeam(cluster), "Bookings are delayed."];
+  const widget = await openWidget(await newProbedPage(newPage), cluster, account);
+  const [urls, polls] = [Object.values(cluster.urls), []];
+  await inParallel(WIDGETS, async (at) => polls.push(await watchNotices(urls[at % urls.length], account, text)));
+  await widget.locator(".notices").evaluate((_, awaited) => probe.watch(...awaited), [".notices", text]);
+  // The last long polls are still on their way to their nodes.
+  await sleep(1_000);
+
+  const details = {
+    title: "Benchmark", kind: "INCIDENT_KIND_TECHNICAL_FAULT", severity: "SEVERITY_MAJOR",
+    scope: { accounts: [account] }, notice: { texts: { en: text } },
+  };
+  const opened = performance.timeOrigin + performance.now();
+  await cluster.api("IncidentService/OpenIncident", { requestId: newId(), details });
+  const samples = (await Promise.all(polls.map(({ received }) => received))).map((time) => time - opened);
+  const label = `Notice to ${WIDGETS.toLocaleString("en")} long polls`;
+  report(`${label}, p50`, percentile(samples, 50), NOTICE_TARGET_MS);
+  report(`${label}, last`, percentile(samples, 100), NOTICE_TARGET_MS);
+  report(`${label}: drawn in a widget`, (await widget.locator(".notices").evaluate(() => probe.seen)).drawn - opened, NOTICE_TARGET_MS);
+}
+
+await runParts({ start, messages, transcript, wallboard, notice });
 console.table(figures);

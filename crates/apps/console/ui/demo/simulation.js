@@ -12,7 +12,6 @@ export const IDENTITIES = {
   messenger: { account: "demo-wechat", address: "li-wei" },
   mailbox: { account: "demo-mail", address: "li.wei@example.com" },
 };
-const QUEUE = "concierge";
 /** How long the sample question may take to open a conversation. */
 const OPENING_MS = 10_000;
 
@@ -31,9 +30,9 @@ export function write(identity, text) {
 
 /** Returns the open conversation that began in the messenger. @param {AbortSignal} [signal] */
 export async function findConversation(signal) {
-  const { conversations } = await connection.call("SupervisorService/ListConversations", { queue: QUEUE }, { ...ELSEWHERE, signal });
-  const { account, address } = IDENTITIES.messenger;
-  return conversations.find((it) => it.account === account && it.customer === address && !/WRAP_UP|CLOSED|ABANDONED/.test(it.state));
+  const { account, address: customer } = IDENTITIES.messenger;
+  const { conversations } = await connection.call("SupervisorService/ListConversations", { account, customer }, { ...ELSEWHERE, signal });
+  return conversations.find(({ state }) => !/WRAP_UP|CLOSED|ABANDONED/.test(state));
 }
 
 /** Sends the sample question, unless a conversation is open. Returns true if it did. */

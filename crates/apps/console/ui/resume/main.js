@@ -63,6 +63,8 @@ function Page() {
 // Another link that is opened in this tab differs only in its fragment, and so does not load the page.
 addEventListener("hashchange", () => location.reload());
 effect(applyAppearance);
+// Nothing can renew the token from a link.
+effect(() => void (isIdentityRefused.value && session.peek()?.stop()));
 effect(() => void (document.title = t("title")));
 render(html`<${Page} />`, document.body);
 void connection.start();

@@ -55,7 +55,7 @@ export function Callback({ session, conversationId, onOpened }) {
     return connection.call("CallbackService/GetCallbackOffer", { conversationId }, { signal });
   }, [conversationId], REFRESH_MS);
   const causes = [session.conversation.summary.value?.callbackOffered, notices.value.some((notice) => notice.offerCallback)];
-  useEffect(() => () => query.reload(), causes);
+  useEffect(query.reload, causes);
 
   /** @param {typeof step} next */
   function go(next) {

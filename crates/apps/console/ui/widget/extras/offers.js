@@ -16,11 +16,12 @@ export function Offers({ session, onOpened }) {
   const conversationId = conversation.id.value;
   if (session.isResumed) return null;
   if (conversation.isWaiting.value) return html`<${Callback} key=${conversationId} session=${session} conversationId=${conversationId} />`;
-  if ((conversationId && !(onOpened && conversation.hasEnded.value)) || outbox.entries.value.length > 0) return null;
+  if ((conversationId && !conversation.hasEnded.value) || outbox.entries.value.length > 0) return null;
   // Asking for the offer creates a visitor, so the widget asks only if it has a reason.
   const hasReason = widget.value?.availability === "AVAILABILITY_CLOSED"
     || outbox.refusal.value?.reason.startsWith("QUEUE_")
     || notices.value.some((notice) => notice.offerCallback);
   return html`${options.value.identity && html`<${Moved} session=${session} />`}
-    ${hasReason && html`<${Callback} session=${session} conversationId="" onOpened=${onOpened} />`}`;
+    ${hasReason && (onOpened || !conversationId) &&
+      html`<${Callback} session=${session} conversationId="" onOpened=${onOpened} />`}`;
 }

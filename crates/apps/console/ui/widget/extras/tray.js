@@ -85,7 +85,7 @@ function Row({ session, file }) {
       ${attachment && html`<p class="muted sm">${fileSize(attachment.sizeBytes)}</p>`}
       ${isUploading(file) && html`<progress value=${upload?.progress.value} aria-label=${t("uploading", { name })} />`}
       ${problem && html`<p class="toned bad sm" role="alert">
-        ${t(PROBLEMS[problem], { limit: fileSize(Number(error.metadata.limitBytes ?? 0)) })}
+        ${t(PROBLEMS[problem], { limit: fileSize(Number(error?.metadata.limitBytes ?? 0)) })}
       </p>`}
     </div>
     ${upload && problem === "other" && html`<button type="button" class="btn square ghost" aria-label=${t("retryUpload", { name })}

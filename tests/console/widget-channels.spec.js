@@ -1,0 +1,259 @@
+// The widget's files, notices and callbacks, and conversations that come to it from another channel.
+
+import { readFile } from "node:fs/promises";
+
+import { extendRoutingConfig } from "./support/cluster.js";
+import { HOSTILE, createTeam, expect, expectAccessible, newId, test } from "./support/fixtures.js";
+import { identitySigner, logInAgent, openWidget, send, transcript } from "./support/widget.js";
+
+const PHONE = { viewport: { width: 375, height: 667 }, isMobile: true, hasTouch: true };
+const texts = (widget) => transcript(widget).locator(".message-text");
+const button = (widget, name) => widget.getByRole("button", { name, exact: true });
+const file = (name, content) => ({ name, mimeType: "application/octet-stream", buffer: Buffer.from(content) });
+const openIn = async ({ api }, queue) => (await api("SupervisorService/ListConversations", { queue })).conversations;
+
+/** Adds a simulated channel account to a team's queue, and returns its name. */
+async function addChannel({ api }, team, kind, settings) {
+  const account = `${kind}-${team.account}`;
+  await extendRoutingConfig(api, `[channel_account.${account}]\nchannel = "app"\nsite = "fra"\nqueue = "${team.queue}"`);
+  const request = { requestId: newId(), account, settings: { adapter: "simulated", options: { kind }, ...settings } };
+  // The configuration reaches each site shortly after it is applied.
+  await expect(() => api("ChannelService/SetChannel", request)).toPass({ timeout: 10_000 });
+  return account;
+}
+
+async function offerCallbacks(cluster, team) {
+  const settings = { phone: true, emailAccount: await addChannel(cluster, team, "mailbox") };
+  await cluster.api("CallbackService/SetCallbackSettings", { requestId: newId(), account: team.account, settings });
+  return settings.emailAccount;
+}
+
+/** Pastes or drops a text file. */
+function transfer(widget, type, name) {
+  return widget.locator("textarea").evaluate((field, [type, name]) => {
+    const data = new DataTransfer();
+    data.items.add(new File([`The text of ${name}`], name));
+    const init = { bubbles: true, cancelable: true, clipboardData: data, dataTransfer: data };
+    field.dispatchEvent(type === "paste" ? new ClipboardEvent(type, init) : new DragEvent(type, init));
+  }, [type, name]);
+}
+
+test("a customer attaches, pastes and drops files, also while a site fails", async ({ page, cluster, team }) => {
+  const widget = await openWidget(page, cluster, team.account);
+  const photo = await page.screenshot();
+  const row = (name) => widget.getByRole("list", { name: "Files to send" }).getByRole("listitem").filter({ hasText: name });
+  async function attach(...files) {
+    const [chooser] = await Promise.all([page.waitForEvent("filechooser"), button(widget, "Attach files").click()]);
+    await chooser.setFiles(files);
+  }
+  await button(widget, "Start a conversation").click();
+
+  await test.step("refused files say why, and the others open the conversation", async () => {
+    const program = Buffer.concat([Buffer.from("\x7fELF\x02\x01\x01"), Buffer.alloc(200)]);
+    await attach(file("photo.png", photo), file("program.png", program), file("film.mp4", Buffer.alloc(11 << 20)));
+    await expect(row("program.png")).toContainText("This type of file is not allowed.");
+    await expect(row("film.mp4")).toContainText("The limit is 10 MB.");
+    await expect(row("photo.png").locator("img")).toBeVisible();
+    await expectAccessible(page, "widget-files-refused");
+    await button(widget, "Remove program.png").click();
+    await page.reload();
+    await button(widget, "Start a conversation").click();
+    await expect(row("")).toHaveText([/photo\.png/]);
+    await button(widget, "Send").click();
+    await expect(widget.getByText("Your place in line")).toBeVisible();
+    await expect(transcript(widget).locator("img")).toHaveJSProperty("naturalWidth", 1440);
+  });
+
+  const hostileName = `<img src=x onerror=alert(1)>\u202E${"w".repeat(200)}.txt`;
+  await test.step("a message waits for an upload that moves to another site", async () => {
+    await transfer(widget, "paste", hostileName);
+    await expect(row("onerror")).toContainText("1 kB");
+    const held = [];
+    await page.route(`${cluster.urls.fra}/files/**`, (route) => held.push(route));
+    await transfer(widget, "dragover", "dropped.txt");
+    await expect(widget.getByText("Drop files to attach them")).toBeVisible();
+    await transfer(widget, "drop", "dropped.txt");
+    await expect(widget.getByRole("progressbar", { name: "Uploading dropped.txt" })).toBeVisible();
+    await send(widget, "My documents");
+    await expect(widget.getByRole("alert")).toHaveText("You can send when the upload is complete.");
+    await expectAccessible(page, "widget-files-uploading");
+    await expect.poll(() => held.length).toBe(1);
+    await page.route(`${cluster.urls.fra}/**`, (route) => route.abort());
+    await held[0].abort();
+    await expect(row("dropped.txt")).toContainText("1 kB");
+    await button(widget, "Send").click();
+    await expect(transcript(widget).getByRole("button", { name: /^Download/ })).toHaveCount(3);
+  });
+
+  const agent = await logInAgent(cluster, team, page);
+  const conversationId = await agent.accept();
+  const { items } = await cluster.api("ConversationService/GetTranscript", { conversationId });
+  const messages = items.flatMap((item) => item.message ?? []);
+  expect(messages.map(({ text, attachments }) => [text, attachments.length])).toEqual([["", 1], ["My documents", 2]]);
+  await agent.reply("Is this the one?", [{ ...messages[1].attachments[1], name: "itinerary.txt" }]);
+  const [download] = await Promise.all([page.waitForEvent("download"), widget.getByRole("button", { name: /^Download itinerary/ }).click()]);
+  expect([download.suggestedFilename(), await readFile(await download.path(), "utf8")]).toEqual(["itinerary.txt", "The text of dropped.txt"]);
+  expect(await widget.locator(".thread").evaluate((thread) => thread.scrollWidth)).toBeLessThanOrEqual(380);
+  await expectAccessible(page, "widget-files");
+});
+
+test("a notice follows the customer, who asks for a call and keeps their place", async ({ page, newPerson, cluster, team }) => {
+  await offerCallbacks(cluster, team);
+  await team.openConversation("I was here first");
+  const [widget, chinese] = [await openWidget(page, cluster, team.account, { name: "Alex" }), await newPerson()];
+  const other = await openWidget(chinese, cluster, team.account, { language: "zh-CN" });
+  await send(widget, "Where is my booking?");
+  const choices = widget.getByRole("group", { name: "Prefer not to wait?" });
+  await expect(choices.getByRole("button")).toHaveText(["Call me back", "Leave a message"]);
+  await expectAccessible(page, "widget-callback-quiet");
+
+  const playbook = { name: team.account, offerCallbacks: true, askToReturnLater: true };
+  await cluster.api("IncidentService/SetPlaybook", { requestId: newId(), playbook });
+  const notice = { texts: { en: `Bookings are delayed. ${HOSTILE} ${"w".repeat(600)}`, "zh-Hans": "预订确认有所延迟。" }, hotline: "+49 69 1234567" };
+  const details = {
+    title: "Secret title", kind: "INCIDENT_KIND_TECHNICAL_FAULT", severity: "SEVERITY_MAJOR",
+    scope: { accounts: [team.account] }, notice, playbook: playbook.name,
+  };
+  const { incidentId } = await cluster.api("IncidentService/OpenIncident", { requestId: newId(), details });
+
+  await test.step("both views show the notice, each in its language", async () => {
+    await expect(other.getByText("预订确认有所延迟。")).toBeVisible();
+    await expect(other.getByText("如非紧急事项，请稍后再联系我们。")).toBeVisible();
+    await expect(other.getByRole("button", { name: /^给我回电/ })).toBeVisible();
+    await expectAccessible(chinese, "widget-notice-home");
+    await expect(widget.getByText("Bookings are delayed. <img")).toBeVisible();
+    await expect(widget.getByRole("textbox", { name: "Message" })).toBeInViewport();
+    await expect(choices).toContainText("We call when it is your turn");
+    await button(widget, "Hide details").click();
+    await expect(widget.getByText("Bookings are delayed.")).toBeHidden();
+    await expectAccessible(page, "widget-notice-chat");
+  });
+
+  await test.step("the callback keeps the position", async () => {
+    await choices.getByRole("button", { name: /^Call me back/ }).click();
+    await expect(widget.getByLabel("Phone number")).toBeFocused();
+    await page.keyboard.type("069 1234\n");
+    await expect(widget.getByRole("alert")).toContainText("country code");
+    await expectAccessible(page, "widget-callback-form");
+    await widget.getByLabel("Phone number").fill("0049 (0) 69 / 765-4321");
+    await button(widget, "Request a call").click();
+    await expect(widget.getByText("We will call you at +49697654321.")).toBeVisible();
+    await page.reload();
+    await expect(widget.getByText("You keep your place in line, even if")).toBeVisible();
+    await expect(widget.getByRole("definition").first()).toHaveText("2");
+    expect((await openIn(cluster, team.queue)).find((it) => it.customerDisplayName === "Alex")).toMatchObject({ asynchronous: true });
+  });
+
+  await expect(widget.getByText("Bookings are delayed.")).toBeVisible();
+  await cluster.api("IncidentService/ResolveIncident", { requestId: newId(), incidentId, resolution: "Fixed" });
+  await expect(widget.getByText("Bookings are delayed.")).toBeHidden();
+  await expect(other.getByRole("button", { name: /^给我回电/ })).toBeHidden();
+  await expectAccessible(page, "widget-callback-confirmed");
+});
+
+test("outside opening hours, a customer leaves a message", async ({ page, cluster }) => {
+  const [hours, day] = [`hours-${newId().slice(0, 6)}`, new Date(Date.now() + 3 * 86_400_000).toISOString().slice(0, 10)];
+  await extendRoutingConfig(cluster.api, `[hours.${hours}]\ntime_zone = "UTC"\nopen = ["${day} 01:30-05:00"]`);
+  const team = await createTeam(cluster, { queueOptions: `hours = "${hours}"` });
+  const mailbox = await offerCallbacks(cluster, team);
+  const widget = await openWidget(page, cluster, team.account, { language: "de", email: "kim@example.com" });
+  await widget.getByRole("button", { name: /^Nachricht hinterlassen/ }).click();
+  await expect(widget.getByLabel("E-Mail-Adresse für unsere Antwort")).toHaveValue("kim@example.com");
+  await widget.getByLabel("Ihr Name").fill("Kim");
+  await widget.getByLabel("Worum geht es?").fill("Mein Koffer fehlt.");
+  await expectAccessible(page, "widget-leave-message");
+  await button(widget, "Nachricht senden").click();
+  await expect(widget.getByText("Wir antworten an kim@example.com.")).toBeVisible();
+  await expect(texts(widget).first()).toHaveText("Mein Koffer fehlt.");
+  await expectAccessible(page, "widget-message-left");
+  const [{ conversationId, customerDisplayName }] = await openIn(cluster, team.queue);
+  const { route } = await cluster.api("DeliveryService/GetDelivery", { conversationId });
+  expect([customerDisplayName, route.account, route.address]).toEqual(["Kim", mailbox, "kim@example.com"]);
+});
+
+/** Opens a conversation on a simulated messenger that falls back to the team's widget, and has the agent accept it. */
+async function startOnMessenger(cluster, team, page) {
+  const account = await addChannel(cluster, team, "messenger", { displayName: "WeChat", fallbackAccounts: [team.account] });
+  const identities = [{ account, address: "jo-wx", verified: true }, { account: team.account, address: "Jo", verified: true }];
+  await cluster.api("CustomerService/CreateCustomer", { requestId: newId(), details: { name: "Jo" }, identities });
+  await cluster.api("SimulatorService/SendSimulatedMessage", { requestId: newId(), account, address: "jo-wx", text: "Hello from WeChat" });
+  const agent = await logInAgent(cluster, team, page);
+  return { account, agent, conversationId: await agent.accept() };
+}
+
+test("a resume link works in one browser, on a phone", async ({ page, newPerson, cluster, team }) => {
+  const { agent, conversationId } = await startOnMessenger(cluster, team, page);
+  const { url } = await cluster.api("DeliveryService/CreateResumeLink", { requestId: newId(), conversationId });
+  const phone = await newPerson(PHONE);
+  // The server redeems the link, but its answer is lost.
+  await phone.route("**/*.DeliveryService/RedeemResumeLink", (route) => route.fetch().then(() => route.abort()), { times: 1 });
+  await phone.goto(url);
+  await expect(texts(phone)).toHaveText(["Hello from WeChat"]);
+  expect(phone.url()).toBe(url.split("#")[0]);
+  await phone.locator("input[type=file]").setInputFiles(file("ticket.png", await phone.screenshot()));
+  await expect(phone.getByRole("listitem").locator("img")).toBeVisible();
+  await send(phone, "Now on the web");
+  await expect(phone.getByText("Delivered")).toBeVisible();
+  await agent.reply("Welcome back");
+  await phone.reload();
+  await expect(texts(phone)).toHaveText(["Hello from WeChat", "Now on the web", "Welcome back"]);
+  await expect(transcript(phone).locator("img")).toHaveJSProperty("naturalWidth", 375);
+  await expect(phone.getByRole("textbox", { name: "Message" })).toBeInViewport({ ratio: 1 });
+  await expectAccessible(phone, "resume-phone");
+
+  await test.step("only the first browser can open the link again", async () => {
+    const tab = await phone.context().newPage();
+    await tab.goto(phone.url());
+    await expect(tab.getByRole("heading")).toHaveText("This link is incomplete");
+    await tab.goto(url);
+    await expect(texts(tab)).toHaveCount(3);
+    await tab.close();
+    await page.goto(url);
+    await expect(page.getByRole("heading")).toHaveText("This link was already used or is not valid");
+    await expectAccessible(page, "resume-used");
+    await page.route("**/*.DeliveryService/RedeemResumeLink", (route) =>
+      route.fulfill({ status: 401, json: { code: "unauthenticated", reason: "TOKEN_EXPIRED" } }));
+    await page.reload();
+    await expect(page.getByRole("heading")).toHaveText("This link has expired");
+  });
+
+  await button(phone, "End chat").click();
+  await button(phone, "Yes, end it").click();
+  await button(phone, "Skip").click();
+  await expect(phone.getByRole("radiogroup")).toHaveCount(0);
+  await expect(phone.getByRole("button", { name: /new chat|Back/ })).toHaveCount(0);
+});
+
+test("a signed-in customer continues the conversation that has moved to the widget", async ({ page, cluster, team }) => {
+  const jwt = await identitySigner(cluster, team.account);
+  const identify = (identity) => page.locator("script").evaluate((script, value) => (script.dataset.identity = value), identity);
+  const { account, agent, conversationId } = await startOnMessenger(cluster, team, page);
+  await cluster.api("DeliveryService/MoveConversation", { requestId: newId(), conversationId, account: team.account, address: "Jo" });
+  const widget = await openWidget(page, cluster, team.account, { identity: jwt("Jo") });
+  await expect(widget.getByText("Your WeChat conversation has moved to this chat.")).toBeVisible();
+  await expectAccessible(page, "widget-moved");
+  await button(widget, "Continue here").click();
+  await agent.reply("Still me");
+  await expect(texts(widget)).toHaveText(["Hello from WeChat", "Still me"]);
+
+  await test.step("a fresh JWT keeps the conversation, and another customer does not see it", async () => {
+    const renewal = page.waitForResponse((response) => response.url().endsWith("/CreateVisitorToken"));
+    await identify(jwt("Jo"));
+    await (await renewal).finished();
+    await send(widget, "Good");
+    await expect(transcript(widget).locator(".out").last()).toHaveText(/Good\s*Delivered/);
+    await identify(jwt("Kim"));
+    await expect(widget.getByText("Hello, Kim.")).toBeVisible();
+    await expect(transcript(widget)).toHaveCount(0);
+    await identify(jwt("Jo"));
+    await button(widget, "Continue here").click();
+  });
+
+  await button(widget, "End chat").click();
+  await button(widget, "Yes, end it").click();
+  await button(widget, "Skip").click();
+  await button(widget, "Start a new chat").click();
+  await send(widget, "Something else");
+  await expect(texts(widget)).toHaveText(["Something else"]);
+  await expect.poll(async () => (await openIn(cluster, team.queue)).map((it) => it.account)).toEqual([account, team.account]);
+});
