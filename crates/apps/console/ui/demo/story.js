@@ -3,6 +3,7 @@
 import { icon } from "../components/icon.js";
 import { connection } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
+import { language } from "../lib/i18n.js";
 import { html } from "../lib/preact.js";
 import { ELSEWHERE } from "./drill.js";
 import { PageLink, SignInLink } from "./links.js";
@@ -45,7 +46,7 @@ export function Story() {
       ${!name && html`<${SignInLink} user="mia" next="/desk" class="link">${t("signInAs", { name: "Mia" })}<//>`}
     <//>
     <${Stage} isDone=${stages?.hasMoved} text=${t(name ? "storyMovedWith" : "storyMoved", { name })} />
-    <${Stage} isDone=${stages?.hasNotice} text=${t("storyNotice")}><${PageLink} path="/status" class="link">${t("statusPage")}<//><//>
+    <${Stage} isDone=${stages?.hasNotice} text=${t("storyNotice")}><${PageLink} path="/status?lang=${language.value}" class="link">${t("statusPage")}<//><//>
     <${Stage} isDone=${stages?.isBack} text=${t("storyBack")} />
   </ol>`;
 }

@@ -33,7 +33,7 @@ function Entry({ notice, canFold }) {
   return html`<div class=${isFolded ? "brief" : ""}>
     <${Notice} notice=${notice}>
       <div class="row links">
-        <a href="${connection.url.value}/status?language=${language.value}" target="_blank" rel="noopener">
+        <a href="${connection.url.value}/status?lang=${language.value}" target="_blank" rel="noopener">
           ${t("statusPage")}<span class="sr"> ${t("newTab")}</span>
         </a>
         ${canFold && html`<button type="button" class="end" aria-expanded=${!isFolded} onClick=${() => setFolded(!isFolded)}>
