@@ -44,16 +44,18 @@ function Confirmation({ callback, onChange }) {
 }
 
 /**
- * `conversationId` is the waiting conversation, or empty if a request would open one.
- * @param {{session: import("../session.js").Session, conversationId: string, onOpened?: () => void}} props
+ * `conversationId` is the waiting conversation, or empty if a request would open one. `isIdle` withdraws the offer,
+ * but not a form that the customer has begun.
+ * @param {{session: import("../session.js").Session, conversationId: string, isIdle?: boolean, onOpened?: () => void}} props
  */
-export function Callback({ session, conversationId, onOpened }) {
+export function Callback({ session, conversationId, isIdle, onOpened }) {
   const [step, setStep] = useState(/** @type {"" | "choose" | Method} */ (""));
   const root = useRef(/** @type {HTMLElement | null} */ (null));
   const query = useQuery(async (signal) => {
+    if (isIdle) return undefined;
     await session.authorize();
     return connection.call("CallbackService/GetCallbackOffer", { conversationId }, { signal });
-  }, [conversationId], REFRESH_MS);
+  }, [conversationId, isIdle], REFRESH_MS);
   const causes = [session.conversation.summary.value?.callbackOffered, notices.value.some((notice) => notice.offerCallback)];
   useEffect(query.reload, causes);
 
@@ -69,15 +71,15 @@ export function Callback({ session, conversationId, onOpened }) {
   }
   const offer = query.data;
   const methods = METHODS.filter((method) => offer?.[method]);
-  if (!offer || (methods.length === 0 && !offer.callback)) return null;
   const isAsking = step === "phone" || step === "email";
-  const isChoosing = !isAsking && (step === "choose" || !offer.callback);
+  if (!isAsking && methods.length === 0 && !offer?.callback) return null;
+  const isChoosing = !isAsking && (step === "choose" || !offer?.callback);
   return html`<div ref=${root} class="stack callback" tabindex="-1">
     <div aria-live="polite">
-      ${offer.callback && html`<${Confirmation} callback=${offer.callback} onChange=${!step && methods[0] && (() => go("choose"))} />`}
+      ${offer?.callback && html`<${Confirmation} callback=${offer.callback} onChange=${!step && methods[0] && (() => go("choose"))} />`}
     </div>
     ${isChoosing && html`<${Choices} title=${t(conversationId ? "notWaiting" : "reachYou")} methods=${methods}
-      isProminent=${offer.suggested || !conversationId} onChoose=${go} />`}
+      isProminent=${offer?.suggested || !conversationId} onChoose=${go} />`}
     ${isAsking && html`<${CallbackForm} session=${session} conversationId=${conversationId} method=${step}
       onDone=${finish} onCancel=${() => go("")} />`}
   </div>`;

@@ -22,6 +22,6 @@ export function Offers({ session, onOpened }) {
     || outbox.refusal.value?.reason.startsWith("QUEUE_")
     || notices.value.some((notice) => notice.offerCallback);
   return html`${options.value.identity && html`<${Moved} session=${session} />`}
-    ${hasReason && (onOpened || !conversationId) &&
-      html`<${Callback} session=${session} conversationId="" onOpened=${onOpened} />`}`;
+    ${(onOpened || !conversationId) &&
+      html`<${Callback} session=${session} conversationId="" isIdle=${!hasReason} onOpened=${onOpened} />`}`;
 }
