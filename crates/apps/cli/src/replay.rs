@@ -55,7 +55,7 @@ const READ_CONCURRENCY: usize = 16;
 /// replays.
 pub async fn run(args: ReplayArgs, terminal: Terminal) -> Result<Exit, CliError> {
     let output = args.conn.output;
-    let dialogues = dialogue::read(&args.files)?;
+    let dialogues = dialogue::read(&args.files).map_err(read_failure)?;
     confirm_if_customers_present(&args, terminal).await?;
     let clients = ReplayClients::connect(&Target::from_args(&args.conn.nodes)?).await?;
     let played = replay(args, clients, &dialogues, terminal).await;
@@ -238,18 +238,18 @@ async fn compare(
     u64::try_from(count).unwrap_or(u64::MAX)
 }
 
-impl From<ReadDialoguesError> for CliError {
-    fn from(error: ReadDialoguesError) -> Self {
-        let message = error.to_string();
-        match error {
-            ReadDialoguesError::File { file, source } => Self::unreadable(&file, &source),
-            ReadDialoguesError::Line { file, line, .. } => Self::new(message)
-                .with_reason("DIALOGUE_INVALID")
-                .with_hint(format!("fix line {line} of {}", file.display())),
-            ReadDialoguesError::Empty => Self::usage(message).with_reason("NO_DIALOGUE").with_hint(
+fn read_failure(error: ReadDialoguesError) -> CliError {
+    let message = error.to_string();
+    match error {
+        ReadDialoguesError::File { file, source } => CliError::unreadable(&file, &source),
+        ReadDialoguesError::Line { file, line, .. } => CliError::new(message)
+            .with_reason("DIALOGUE_INVALID")
+            .with_hint(format!("fix line {line} of {}", file.display())),
+        ReadDialoguesError::Empty => CliError::usage(message)
+            .with_reason("NO_DIALOGUE")
+            .with_hint(
                 "pass a file with one JSON object per line, as described in tests/data/README.md",
             ),
-        }
     }
 }
 
