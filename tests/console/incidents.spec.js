@@ -173,7 +173,8 @@ test("a supervisor applies a playbook, resolves the incident, follows up and exp
     await sue.getByLabel("Compensation").fill("10 EUR voucher");
     await expectAccessible(sue, "incidents-follow-up");
     await submit(sue, "Send");
-    await expect(sue.getByRole("row", { name: /Li Wei/ })).toContainText(/(Sent|Unreachable)10 EUR voucher/);
+    // An anonymous visitor has no address.
+    await expect(sue.getByRole("row", { name: /Li Wei/ })).toContainText("Unreachable10 EUR voucher");
     await expect(button(sue, "Send follow-up")).toBeHidden();
     await expectAccessible(sue, "incidents-affected");
 

@@ -69,10 +69,11 @@ function Actions({ incident, timeline, reload }) {
 function Summary({ incident }) {
   const { tone, symbol, text } = stateOf(incident);
   const { scope, description } = detailsOf(incident);
+  const effect = isReported(incident) ? t("awaitsConfirmation") : t("affects", { scope: scopeText(scope) });
   return html`<div class="banner summary ${tone}">
     ${icon(symbol)}
     <div class="grow wrap">
-      <p><strong>${text}</strong> · ${isReported(incident) ? t("awaitsConfirmation") : t("affects", { scope: scopeText(scope) })}</p>
+      <p><strong>${text}</strong>${!isResolved(incident) && ` · ${effect}`}</p>
       ${description && html`<${MessageText} text=${description} />`}
       ${incident.resolution && html`<${MessageText} text=${incident.resolution} />`}
     </div>
@@ -102,7 +103,7 @@ function Side({ incident, reload }) {
   const details = detailsOf(incident);
   const [lang, setLang] = useState(language.value);
   const playbooks = useQuery(loadPlaybooks, [details.playbook]).data;
-  const playbook = playbooks?.find(({ name }) => name === details.playbook);
+  const playbook = isResolved(incident) ? undefined : playbooks?.find(({ name }) => name === details.playbook);
   return html`<div class="stack">
     <${Card} title=${t("details")}><${Facts} incident=${incident} /><//>
     ${!isResolved(incident) && html`<${PlaybookCard} incident=${incident} playbook=${playbook} reload=${reload} />`}
