@@ -288,11 +288,11 @@ impl ChannelLoad {
     }
 
     /// Waits for pending messages and for the failback, and adds the results to the report. The
-    /// agents must have stopped.
+    /// agents must have stopped. Returns the provider's log as text.
     ///
     /// # Errors
     /// Fails if the cluster does not answer.
-    pub async fn audit(mut self, report: &mut ScenarioReport) -> anyhow::Result<()> {
+    pub async fn audit(mut self, report: &mut ScenarioReport) -> anyhow::Result<String> {
         let outage = self.outage.context("the scenario has no fault")?;
         let findings = settle(async || self.compare(outage).await, |it| it.lost == 0).await?;
         let (moved, away) = settle(async || self.routes().await, |(_, away)| *away == 0).await?;
@@ -327,7 +327,7 @@ impl ChannelLoad {
         });
         report.violation_details.extend(self.violations);
         report.violation_details.extend(findings.violations);
-        Ok(())
+        Ok(self.provider.log.lock().text())
     }
 
     /// Reads every transcript, and compares it with the provider's log.

@@ -62,7 +62,7 @@ pub struct RunOutput {
     pub events: Vec<TimelineEvent>,
     /// How long the load ran, in microseconds.
     pub lasted_us: u64,
-    /// The name and log of each node.
+    /// The name and log of each node, and of the provider in a channel scenario.
     pub logs: Vec<(String, String)>,
 }
 
@@ -117,13 +117,17 @@ pub async fn run(scenario: &Scenario, options: &Options) -> anyhow::Result<RunOu
         channels.stop().await?;
     }
     scenario_run.revert_faults(converged).await?;
+    let mut provider_log = None;
     if let Some(channels) = scenario_run.channels.take() {
-        channels.audit(&mut scenario_run.report).await?;
+        let text = channels.audit(&mut scenario_run.report).await?;
+        provider_log = Some(("provider".to_owned(), text));
         scenario_run.record_event("transcripts compared with the provider's log".to_owned());
     }
     scenario_run.read_back().await;
     scenario_run.verify_replicas().await;
-    Ok(scenario_run.finish(lasted_us).await)
+    let mut output = scenario_run.finish(lasted_us).await;
+    output.logs.extend(provider_log);
+    Ok(output)
 }
 
 /// The state of a run in progress.

@@ -102,6 +102,21 @@ pub(super) struct Log {
     pub(super) pollers: BTreeSet<IpAddr>,
 }
 
+impl Log {
+    /// Formats the messages in time order, one per line.
+    pub(super) fn text(&self) -> String {
+        let inbound = self.inbound.iter().map(|logged| ("from", logged));
+        let mut all = Vec::from_iter(inbound.chain(self.outbound.iter().map(|it| ("to", it))));
+        all.sort_by_key(|(_, logged)| logged.at_us);
+        let line = |(direction, logged): (&str, &Logged)| {
+            let (at_s, adapter) = (logged.at_us as f64 / 1e6, logged.adapter.name());
+            let Logged { address, text, .. } = logged;
+            format!("{at_s:.3} {adapter} {direction} {address} {text:?}\n")
+        };
+        all.into_iter().map(line).collect()
+    }
+}
+
 /// The state that a long poll waits on.
 #[derive(Default)]
 struct State {
