@@ -18,7 +18,7 @@ use client::api::transcript_item::Content;
 use client::api::{ConversationState, TranscriptItem, author};
 use parking_lot::Mutex;
 use platform::{AbortOnDrop, Random};
-use serde_json::{Value, json};
+use serde_json::json;
 use sim::checker::Checker;
 use sim::load::{ClientCtx, ClientProfile};
 use testkit::cluster::LocalCluster;
@@ -31,7 +31,7 @@ use crate::report::ScenarioReport;
 use crate::scenario::{Channels, FaultAction, Scenario};
 use admin::{Admin, PATIENCE, POLL_INTERVAL, items, run_all, settle};
 use audit::{Findings, Line, Outage, Snapshot};
-use provider::Provider;
+use provider::{Logged, Provider};
 
 pub use audit::ChannelMetrics;
 pub use provider::Adapter;
@@ -46,6 +46,14 @@ struct Customer {
     is_active: bool,
     /// True if the identity on the other channel is verified.
     has_fallback: bool,
+}
+
+/// Counts of conversations by their route. See `ChannelMetrics`.
+#[derive(Default)]
+struct Routes {
+    moved: usize,
+    failed_back: usize,
+    misrouted: usize,
 }
 
 /// What the customers do.
@@ -295,7 +303,7 @@ impl ChannelLoad {
     pub async fn audit(mut self, report: &mut ScenarioReport) -> anyhow::Result<String> {
         let outage = self.outage.context("the scenario has no fault")?;
         let findings = settle(async || self.compare(outage).await, |it| it.lost == 0).await?;
-        let (moved, away) = settle(async || self.routes().await, |(_, away)| *away == 0).await?;
+        let routes = settle(async || self.routes().await, |it| it.misrouted == 0).await?;
         let mut down_us = self.down_us.lock().clone();
         let detected_us = outage.stopped.and_then(|it| down_us.remove(it.name()));
         let detected_us = detected_us.and_then(|at_us| at_us.checked_sub(outage.began_us));
@@ -311,6 +319,10 @@ impl ChannelLoad {
             let violation = "no reply had to wait for the provider";
             self.violations.push(violation.to_owned());
         }
+        if outage.stopped.is_some() && routes.failed_back == 0 {
+            let violation = "no conversation failed back";
+            self.violations.push(violation.to_owned());
+        }
         let changed = |state| audit::changed(&self.before, &self.later, state);
         report.conversations = self.before.len();
         report.acknowledged += self.provider.log.lock().inbound.len();
@@ -320,8 +332,9 @@ impl ChannelLoad {
         report.served_again_ms = findings.served_again_ms;
         report.channels = Some(ChannelMetrics {
             detected_ms: detected_us.map(|us| us as f64 / 1e3),
-            moved,
-            not_failed_back: away,
+            moved: routes.moved,
+            failed_back: routes.failed_back,
+            misrouted: routes.misrouted,
             agents_changed: changed(ConversationState::Active),
             ..findings.metrics
         });
@@ -361,21 +374,24 @@ impl ChannelLoad {
         Ok(audit::messages(&transcripts, &log, outage))
     }
 
-    /// Returns how many conversations have ever left their own channel, and how many are still away
-    /// although their customer has not written on the fallback.
-    async fn routes(&self) -> anyhow::Result<(usize, usize)> {
+    /// Reads where each conversation's replies have gone.
+    async fn routes(&self) -> anyhow::Result<Routes> {
         let reads = self.customers.iter().map(async |customer| {
             let request = json!({"conversationId": self.conversation(customer)?});
             let method = "channels.v1.DeliveryService/GetDelivery";
-            let delivery = self.admin.call(method, request).await?;
-            let is_away = |route: &Value| route["account"] != customer.home.name();
-            let has_moved = items(&delivery["changes"]).any(|change| is_away(&change["to"]));
-            let stays = customer.has_written_on_fallback(&self.provider);
-            Ok((has_moved, is_away(&delivery["route"]) && !stays))
+            Ok((customer, self.admin.call(method, request).await?))
         });
-        let routes = run_all(reads).await?;
-        let moved = routes.iter().filter(|(has_moved, _)| *has_moved).count();
-        Ok((moved, routes.iter().filter(|(_, is_away)| *is_away).count()))
+        let mut routes = Routes::default();
+        for (customer, delivery) in run_all(reads).await? {
+            let changes = || items(&delivery["changes"]);
+            let has_moved = changes().any(|it| it["to"]["account"] != customer.home.name());
+            let has_returned = changes().any(|it| it["cause"] == "ROUTE_CHANGE_CAUSE_FAILBACK");
+            let expected = customer.last_channel(&self.provider.log.lock().inbound);
+            routes.moved += usize::from(has_moved);
+            routes.failed_back += usize::from(has_returned);
+            routes.misrouted += usize::from(delivery["route"]["account"] != expected.name());
+        }
+        Ok(routes)
     }
 
     async fn snapshot(&self) -> anyhow::Result<Snapshot> {
@@ -420,26 +436,25 @@ impl Customer {
         }
     }
 
-    fn has_written_on_fallback(self, provider: &Provider) -> bool {
-        let log = provider.log.lock();
-        let mut own = log.inbound.iter().filter(|it| it.concerns(self.number));
-        own.any(|it| it.adapter != self.home)
+    /// Returns the channel of the customer's last message in a log, or else their own.
+    fn last_channel(self, log: &[Logged]) -> Adapter {
+        let last = log.iter().rfind(|it| it.concerns(self.number));
+        last.map_or(self.home, |it| it.adapter)
     }
 
-    /// Writes on the channel of the last message that the customer received.
+    /// Writes on the customer's own channel, unless the conversation has moved.
     ///
-    /// A conversation stays on the fallback once its customer has written there. Only active
-    /// customers do that, and only from the outage on, so the others show whether failback works.
+    /// During an outage, every second customer answers on the fallback, and then stays there. The
+    /// others wait for a message on their own channel, so that only a failback can return them.
     async fn write(self, provider: &Provider, count: u64) {
-        let adapter = {
+        let [wrote_on, heard_on] = {
             let log = provider.log.lock();
-            let last = log.outbound.iter().rfind(|it| it.concerns(self.number));
-            last.map_or(self.home, |it| it.adapter)
+            [&log.inbound, &log.outbound].map(|log| self.last_channel(log))
         };
-        let answers = self.is_active && provider.stopped() == Some(self.home);
-        if adapter == self.home || answers || self.has_written_on_fallback(provider) {
+        let follows = self.number.is_multiple_of(2) && provider.stopped() == Some(self.home);
+        if heard_on == wrote_on || follows {
             let text = format!("message {count} of customer {}", self.number);
-            provider.write(adapter, self.number, text).await;
+            provider.write(heard_on, self.number, text).await;
         }
     }
 }

@@ -51,7 +51,7 @@ pub const METRIC_NAMES: &[&str] = &[
     "abandon_timeout_error_percent",
     "detected_ms",
     "moved",
-    "not_failed_back",
+    "misrouted",
     "agents_changed",
     "replies_reordered",
     "repeated_max",

@@ -203,7 +203,7 @@ impl ScenarioReport {
             "abandon_timeout_error_percent" => self.abandon_timeout_error_percent,
             "detected_ms" => channels?.detected_ms,
             "moved" => count(channels?.moved),
-            "not_failed_back" => count(channels?.not_failed_back),
+            "misrouted" => count(channels?.misrouted),
             "agents_changed" => count(channels?.agents_changed),
             "replies_reordered" => count(channels?.replies_reordered),
             "repeated_max" => count(channels?.repeated_max),
@@ -366,11 +366,12 @@ fn format_call_stats((op, calls): (&String, &CallStats)) -> String {
 
 fn format_channel_metrics(metrics: &ChannelMetrics) -> String {
     format!(
-        "  channel declared down {}, conversations moved {}, not failed back {}, agents changed \
-         {}, replies held {}, reordered {}, repeated {} (at most {} per conversation)",
+        "  channel declared down {}, conversations moved {}, failed back {}, misrouted {}, agents \
+         changed {}, replies held {}, reordered {}, repeated {} (at most {} per conversation)",
         after(metrics.detected_ms),
         metrics.moved,
-        metrics.not_failed_back,
+        metrics.failed_back,
+        metrics.misrouted,
         metrics.agents_changed,
         metrics.replies_held,
         metrics.replies_reordered,

@@ -90,6 +90,6 @@ pub(super) async fn settle<T>(
         if is_done(&result) || Instant::now() >= deadline {
             return Ok(result);
         }
-        sleep(5 * POLL_INTERVAL).await;
+        sleep(10 * POLL_INTERVAL).await;
     }
 }

@@ -18,8 +18,10 @@ pub struct ChannelMetrics {
     pub detected_ms: Option<f64>,
     /// Number of conversations that moved to their fallback.
     pub moved: usize,
-    /// Number of conversations that ended on a fallback on which their customer had not written.
-    pub not_failed_back: usize,
+    /// Number of conversations that returned by themselves after the recovery.
+    pub failed_back: usize,
+    /// Number of conversations that did not end on the channel where their customer last wrote.
+    pub misrouted: usize,
     /// Number of active conversations that lost or changed their agent.
     pub agents_changed: usize,
     /// Number of replies that arrived after a later reply of the same conversation.
