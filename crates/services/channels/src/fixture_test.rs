@@ -139,6 +139,9 @@ impl service_kit::Files for World {
     }
 
     async fn put(&self, _: &Address, name: &str, _: Bytes) -> Result<api::Attachment, Refusal> {
+        if name.starts_with("slow") {
+            wait(1).await;
+        }
         match name.ends_with(".exe") {
             true => Err(refusal(ErrorReason::NotAllowed, "the type is not allowed")),
             false => Ok(api::Attachment {

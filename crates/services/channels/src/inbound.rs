@@ -3,10 +3,11 @@
 //! Invariant: a message commits in the same log entry as the record that deduplicates it, unless
 //! its cell had no leader. Then the engine's request ID deduplicates it.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use adapters::{Event, FileContent, InboundFile, InboundMessage, ProviderError, Rejected};
+use futures::StreamExt as _;
 use prost::Message as _;
 use proto_api::rpc::Rpc;
 use proto_api::v1::{Attachment, ErrorReason, OpenRequest, Refusal, SendRequest};
@@ -23,6 +24,8 @@ use crate::stored::peer_request::Action;
 use crate::stored::{Contact, Download, Heard, Routing, Seen};
 use crate::tokens;
 
+/// The senders of one poll or webhook whose messages are stored concurrently.
+const SENDERS_IN_FLIGHT: usize = 16;
 /// The most files of one message that are stored.
 const FILES_MAX: usize = 50;
 /// The time for downloading all files of one message.
@@ -100,7 +103,8 @@ fn as_rejected(message: &InboundMessage, reason: &str) -> Rejected {
 }
 
 impl Service {
-    /// Stores events in order. After a failure, it continues with the other senders' events.
+    /// Stores each sender's messages in order. Senders proceed concurrently, because a message takes
+    /// several round trips between sites, and one sender's failure does not stop the others.
     ///
     /// # Errors
     /// Fails if the provider must deliver the events again.
@@ -109,15 +113,32 @@ impl Service {
         account: &str,
         events: Vec<Event>,
     ) -> Result<(), Refusal> {
-        let (mut result, mut blocked) = (Ok(()), BTreeSet::new());
+        // The events that are not messages form one more lane.
+        let (mut lanes, mut lane_of) = (Vec::<Vec<Event>>::new(), BTreeMap::new());
+        for event in events {
+            let sender = match &event {
+                Event::Message(message) => Some(message.sender.clone()),
+                Event::Report(_) | Event::Rejected(_) => None,
+            };
+            let lane = *lane_of.entry(sender).or_insert_with(|| {
+                lanes.push(Vec::new());
+                lanes.len() - 1
+            });
+            lanes[lane].push(event);
+        }
+        let results = futures::stream::iter(lanes)
+            .map(|lane| self.accept_lane(account, lane))
+            .buffer_unordered(SENDERS_IN_FLIGHT);
+        results.collect::<Vec<_>>().await.into_iter().collect()
+    }
+
+    /// Stores events in order. A message that fails holds back the later ones.
+    async fn accept_lane(&self, account: &str, events: Vec<Event>) -> Result<(), Refusal> {
+        let mut result = Ok(());
         for event in &events {
             let stored = match event {
-                Event::Message(message) if blocked.contains(&message.sender) => continue,
-                Event::Message(message) => {
-                    let stored = self.accept(account, message).await;
-                    blocked.extend(stored.is_err().then_some(&message.sender));
-                    stored
-                }
+                Event::Message(_) if result.is_err() => break,
+                Event::Message(message) => self.accept(account, message).await,
                 Event::Report(report) => self.store_report(account, report).await,
                 Event::Rejected(rejected) => self.reject(account, "", rejected).await,
             };

@@ -95,6 +95,30 @@ async fn webhook_is_acknowledged_only_after_commit_and_redelivery_is_ignored() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn senders_of_one_batch_are_stored_concurrently_and_each_in_order() {
+    let node = Fixture::start().await;
+    let messages_of = |sender| {
+        let file = InboundFile {
+            name: "slow.png".to_owned(),
+            content: FileContent::Remote(String::new()),
+        };
+        let slow = InboundMessage {
+            files: vec![file],
+            ..written(sender, "first")
+        };
+        [slow, written(sender, "second")].map(Event::Message)
+    };
+    let events = ["ann", "bob", "eve"].into_iter().flat_map(messages_of);
+    let started = tokio::time::Instant::now();
+    assert_eq!(node.post(CHAT, "signed", events.collect()).await, 200);
+    assert!(started.elapsed() < Duration::from_secs(2));
+    for id in ["c1-1", "c1-2", "c1-3"] {
+        let expected = [("first".to_owned(), 1), ("second".to_owned(), 0)];
+        assert_eq!(node.world.messages(id), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn large_message_is_split_and_a_refused_file_becomes_a_line() {
     let node = Fixture::start().await;
     let file = |name: String| InboundFile {
