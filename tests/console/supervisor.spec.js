@@ -211,7 +211,7 @@ test("a supervisor finds past conversations, reads earlier ones and tags them", 
 
   await earlier.getByRole("link", { name: "All 1" }).click();
   await expect(page.getByRole("group", { name: "Conversations" }).getByRole("listitem")).toHaveCount(2);
-  const { customer } = (await cluster.api("ConversationService/GetConversation", { conversationId })).conversation;
+  const { customer } = (await cluster.api("SupervisorService/GetConversation", { conversationId })).conversation;
   await page.goto(`${cluster.url}/conversations?${new URLSearchParams({ view: "ended", customer, account })}`);
   await expect(rows).toHaveText([/Casey Customer.*Closed/s]);
   await rows.click();
