@@ -31,7 +31,7 @@ const tab = signal("customer");
 /** @param {{conversation: api.ConversationSummary, profile?: customers.Customer}} props */
 function Identity({ conversation, profile }) {
   const details = profile?.details;
-  const [name, isVerified] = [conversation.customerDisplayName || details?.name || customerName(conversation), !isAnonymous(conversation)];
+  const [name, isIdentified] = [conversation.customerDisplayName || details?.name || customerName(conversation), !isAnonymous(conversation)];
   const labels = { level: [details?.level], tag: details?.tags };
   const isLabel = (/** @type {api.CustomerAttribute} */ { name, value }) => (name === "level" || name === "tag") && labels[name]?.includes(value);
   useTick(10_000);
@@ -41,8 +41,8 @@ function Identity({ conversation, profile }) {
       <div class="grow">
         <h2 class="name">${plain(name)}</h2>
         <p class="row tight muted sm">
-          <span class="row ${isVerified ? "toned ok" : ""}">${icon(isVerified ? "badge-check" : "user", "s")}</span>
-          ${t(isVerified ? "verified" : "anonymous")}
+          <span class="row ${isIdentified ? "toned ok" : ""}">${icon(isIdentified ? "badge-check" : "user", "s")}</span>
+          ${t(isIdentified ? "identified" : "anonymous")}
         </p>
       </div>
       ${profile && html`<a class="btn small square ghost" href=${profilePath(profile.customerId)} aria-label=${customers("openProfile")}
@@ -51,7 +51,7 @@ function Identity({ conversation, profile }) {
     <${Labels} details=${details} />
     <dl class="facts">
       ${fact(customers("profileName"), details?.name !== name && (details?.name ?? ""))}
-      ${fact(t("customerId"), isVerified && !profile && conversation.customer)}
+      ${fact(t("customerId"), isIdentified && !profile && conversation.customer)}
       ${fact(customers("externalId"), details?.externalId ?? "")}
       ${fact(t("localTime"), localTime(details?.timeZone ?? ""))}
       ${customFacts(details)}

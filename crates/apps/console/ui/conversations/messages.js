@@ -103,7 +103,7 @@ const MESSAGES = {
   // The customer
   details: { en: "Details", de: "Details", "zh-Hans": "详情", "zh-Hant": "詳細資料" },
   customer: { en: "Customer", de: "Kunde", "zh-Hans": "客户", "zh-Hant": "客戶" },
-  verified: { en: "Verified", de: "Verifiziert", "zh-Hans": "已验证", "zh-Hant": "已驗證" },
+  identified: { en: "Identified", de: "Identifiziert", "zh-Hans": "已识别", "zh-Hant": "已識別" },
   anonymous: { en: "Not verified", de: "Nicht verifiziert", "zh-Hans": "未验证", "zh-Hant": "未驗證" },
   customerId: { en: "Customer ID", de: "Kunden-ID", "zh-Hans": "客户 ID", "zh-Hant": "客戶 ID" },
   conversationId: { en: "ID", de: "ID", "zh-Hans": "会话 ID", "zh-Hant": "對話 ID" },

@@ -47,9 +47,10 @@ function Records({ kind: [name, symbol], records, limit }) {
 
 /** Shows nothing if no CRM serves the customer. @param {{customer: customers.Customer, limit: number}} props */
 export function CrmRecords({ customer: { customerId, details, identities }, limit }) {
+  const [attempt, setAttempt] = useState(0);
   const query = useQuery(
     (signal) => connection.call("CustomerService/GetCrmRecords", { customerId }, { signal, timeoutMs: CALL_MS }),
-    [customerId, details?.externalId, identities.filter(({ verified }) => verified)],
+    [customerId, details?.externalId, identities.filter(({ verified }) => verified), attempt],
   );
   const [isSlow, setSlow] = useState(false);
   useEffect(() => {
@@ -65,7 +66,7 @@ export function CrmRecords({ customer: { customerId, details, identities }, limi
   return html`<${Section} title=${t("orders")}>${sectionBody(query, ({ error }) => (error
     ? html`<div class="row top">
         <p class="grow wrap sm"><span class="toned warn medium">${t("crmFailed")}</span> <span class="muted">${plain(error)}</span></p>
-        <button type="button" class="btn small" onClick=${query.reload}>${common("retry")}</button>
+        <button type="button" class="btn small" onClick=${() => setAttempt(attempt + 1)}>${common("retry")}</button>
       </div>`
     : html`<p class="muted sm">${t("noCrmRecords")}</p>`))}<//>`;
 }

@@ -34,7 +34,7 @@ export function healthBadge(health, site) {
 /** @param {{health: channels.ChannelHealth, title: string, state: string, detail?: string}} props */
 export function StateRow({ health, title, state, detail }) {
   const { tone, symbol } = LOOKS[health];
-  return html`<li class="row top ${tone}">
+  return html`<li class="row ${tone}">
     <span class="tile">${icon(symbol)}</span>
     <div class="grow">
       <p><b>${plain(title)}</b> · <span class="toned medium">${state}</span></p>
