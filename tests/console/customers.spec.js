@@ -63,7 +63,7 @@ test("an agent replies while the CRM hangs, verifies an identity and reads its h
 
   await signIn(page, cluster.url, team.agent, "/desk");
   await goReady(page);
-  await api("ConversationService/Open", { requestId: newId(), account: team.account, customer: "yutong", text: "Hello" });
+  const { conversationId } = await api("ConversationService/Open", { requestId: newId(), account: team.account, customer: "yutong", text: "Hello" });
   await acceptOffer(page);
   const panel = page.getByRole("region", { name: "Details" });
   await expect(panel).toContainText(/Yutong Chen.*gold.*frequent traveler.*in Shanghai/s);
@@ -94,7 +94,12 @@ test("an agent replies while the CRM hangs, verifies an identity and reads its h
   await expect(dialog).toContainText("The code was sent.");
   const { messages } = await api("SimulatorService/ListSimulatedMessages", { account: messenger, address: "chen-wx" });
   const [code] = messages.map(({ text }) => text).join().match(/\b\d{6}\b/);
-  await input(dialog, "Code from the customer").fill(code === "000000" ? "111111" : "000000");
+  await input(dialog, "Code from the customer").fill(code);
+  await button(dialog, "Verify").click();
+  await expect(dialog.getByRole("alert")).toContainText("Ask the customer to write this code");
+  const wrong = code === "000000" ? "111111" : "000000";
+  await api("ConversationService/Send", { requestId: newId(), conversationId, text: `Is it ${wrong} or ${code}?` });
+  await input(dialog, "Code from the customer").fill(wrong);
   await button(dialog, "Verify").click();
   await expect(dialog.getByRole("alert")).toHaveText("The code is wrong or has expired.");
   await expectAccessible(page, "customers-verify");
@@ -201,6 +206,10 @@ test("an admin imports, edits, merges, exports and erases customers", async ({ p
   await input(dialog, "Channel").selectOption(team.account);
   await input(dialog, "Address").fill("typo");
   await submit(page, "Add");
+  await choose(page, "More actions", "Export the data");
+  await button(dialog, "Download").click();
+  await expect(dialog.getByRole("alert")).toContainText("can belong to another person");
+  await page.keyboard.press("Escape");
   await choose(page, "Actions for typo", "Mark as verified");
   await submit(page, "Mark as verified");
   await expect(identities.filter({ hasText: "typo" })).toContainText("Verified");

@@ -77,6 +77,12 @@ export function VouchDialog({ customer: { customerId }, identity, onChange, onCl
     submitLabel=${t("markVerified")} onSubmit=${submit} onClose=${onClose} />`;
 }
 
+/** Translates the refusals that an agent can expect. @param {ApiError} error */
+function explainCode(error) {
+  if (error.metadata.field === "code") throw new ApiError({ message: t("wrongCode") });
+  throw error.reason === "NOT_ALLOWED" && error.message.includes("not written") ? new ApiError({ message: t("codeNotWritten") }) : error;
+}
+
 /**
  * The field for the code is always there, because the agent closes the dialog to read the customer's answer.
  * @param {IdentityProps & {witnesses: api.ConversationSummary[]}} props `witnesses` are the conversations in which the code can be given.
@@ -88,9 +94,8 @@ export function VerifyDialog({ customer: { customerId }, identity: { account, ad
   const send = () => connection.call("CustomerService/SendVerificationCode", { requestId: newId(), ...target }, { timeoutMs: 20_000 });
   /** @param {Record<string, string>} form */
   async function submit({ code, conversationId = witnesses[0]?.conversationId }) {
-    await connection.call("CustomerService/ConfirmVerificationCode", { requestId: newId(), ...target, code, conversationId }).catch((error) => {
-      throw error.metadata?.field === "code" ? new ApiError({ message: t("wrongCode") }) : error;
-    });
+    const request = { requestId: newId(), ...target, code, conversationId };
+    await connection.call("CustomerService/ConfirmVerificationCode", request).catch(explainCode);
     toast(t("verifiedDone", { name: address }));
     onChange();
   }

@@ -6,6 +6,7 @@ import { Checkbox } from "../components/field.js";
 import { icon } from "../components/icon.js";
 import { toast } from "../components/toast.js";
 import { readOn } from "../conversations/reader.js";
+import { ApiError } from "../lib/connect.js";
 import { connection, newId } from "../lib/connection.js";
 import { html, useEffect, useMemo, useState } from "../lib/preact.js";
 import { allPages } from "../settings/kit/list.js";
@@ -23,7 +24,9 @@ const CONSEQUENCES = /** @type {const} */ (["eraseCloses", "eraseDeletes", "eras
  */
 async function collect(customerId, signal, onProgress) {
   const pages = await allPages((pageToken) =>
-    connection.call("CustomerService/ExportCustomer", { customerId, pageToken }, { signal, timeoutMs: CALL_MS }));
+    connection.call("CustomerService/ExportCustomer", { customerId, pageToken }, { signal, timeoutMs: CALL_MS })).catch((error) => {
+    throw error.reason === "NOT_ALLOWED" ? new ApiError({ message: t("exportUnverified") }) : error;
+  });
   const ids = new Set(pages.flatMap((page) => page.conversations).map(({ conversationId }) => conversationId));
   const conversations = [];
   for (const id of ids) {

@@ -18,8 +18,8 @@ import { t } from "./messages.js";
 /** @typedef {Awaited<ReturnType<typeof load>> & {reload: () => void}} Stored */
 
 const DEFAULT_TIMEOUT_MS = 2_000;
-/** `whsec_` and at least 24 bytes in Base64. */
-const SECRET = /^whsec_(?=.{32})([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$/;
+/** `whsec_` and 24 to 64 bytes in Base64. */
+const SECRET = /^whsec_(?=.{32,88}$)([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$/;
 
 /** @param {AbortSignal} signal */
 async function load(signal) {

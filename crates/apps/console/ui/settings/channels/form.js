@@ -62,7 +62,8 @@ function connectionGroup({ settings, secretOptionsSet }, adapters) {
   const label = (/** @type {channels.AdapterInfo} */ { name, experimental }) => (experimental ? t("experimental", { name }) : name);
   const current = adapters.find(({ name }) => name === settings?.adapter);
   if (current) {
-    return { title: t("connection"), text: `${label(current)}: ${current.description}`, fields: optionFields(current, secretOptionsSet) };
+    const text = `${label(current)}: ${current.description} ${secretOptionsSet.length > 0 ? t("secretsAgain") : ""}`;
+    return { title: t("connection"), text, fields: optionFields(current, secretOptionsSet) };
   }
   /** @type {import("../kit/draft.js").Option[]} */
   const options = adapters.map((adapter) => [adapter.name, `${label(adapter)}: ${adapter.description}`]);
