@@ -101,9 +101,6 @@ test("a newcomer takes WeChat down, and the conversation moves to the mailbox an
     await expect(mailbox.getByRole("link")).toHaveAttribute("href", /\/resume#./);
     await reply(desk, "The second week has seats.");
     await expect(mailbox).toContainText("The second week has seats.");
-    await page.getByLabel("Reply by email").fill("The second week, please.");
-    await page.getByLabel("Reply by email").press("Enter");
-    await expect(deskTranscript(desk).getByText("The second week, please.")).toHaveCount(1);
     await expect(messenger).not.toContainText("second week");
   });
 
@@ -125,6 +122,15 @@ test("a newcomer takes WeChat down, and the conversation moves to the mailbox an
   await expect(stage("moves back")).toContainText("Done", { timeout: 60_000 });
   await reply(desk, "You are booked.");
   await expect(messenger).toContainText("You are booked.");
+
+  // This comes last, because a customer who answers on the fallback stays there.
+  await test.step("in the next outage, an answer by email reaches the same conversation", async () => {
+    await guide.getByRole("button", { name: "Take WeChat down" }).click();
+    await expect(stage("moves back")).not.toContainText("Done");
+    await page.getByLabel("Reply by email").fill("Thank you!");
+    await page.getByLabel("Reply by email").press("Enter");
+    await expect(deskTranscript(desk).getByText("Thank you!")).toHaveCount(1);
+  });
 });
 
 test("without the demo, the page says so", async ({ page, cluster }) => {

@@ -151,6 +151,12 @@ export const t = translator({
     "zh-Hans": "微信恢复，会话切回微信。",
     "zh-Hant": "WeChat 恢復，對話切回 WeChat。",
   },
+  storyBackIf: {
+    en: "WeChat recovers. The conversation moves back, unless Li Wei answers the mail or opens its link.",
+    de: "WeChat läuft wieder. Die Unterhaltung kehrt zurück, außer Li Wei beantwortet die E-Mail oder öffnet den Link.",
+    "zh-Hans": "微信恢复。会话切回微信，除非 Li Wei 已回复邮件或打开其中的链接。",
+    "zh-Hant": "WeChat 恢復。對話切回 WeChat，除非 Li Wei 已回覆郵件或開啟其中的連結。",
+  },
   storyMoved: {
     en: "WeChat fails. The conversation moves to email, and keeps its place or agent.",
     de: "WeChat fällt aus. Die Unterhaltung wechselt zu E-Mail, Warteplatz oder Agent bleiben.",

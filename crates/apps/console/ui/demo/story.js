@@ -8,7 +8,7 @@ import { html } from "../lib/preact.js";
 import { ELSEWHERE } from "./drill.js";
 import { PageLink, SignInLink } from "./links.js";
 import { t } from "./messages.js";
-import { findConversation } from "./simulation.js";
+import { IDENTITIES, findConversation } from "./simulation.js";
 
 /** @param {AbortSignal} signal */
 async function loadStages(signal) {
@@ -25,7 +25,7 @@ async function loadStages(signal) {
     agent: id.charAt(0).toUpperCase() + id.slice(1),
     hasMoved,
     hasNotice: notices.some(({ downChannel, resolvedWallMs }) => downChannel && (hasMoved || !Number(resolvedWallMs))),
-    isBack: changes.at(-1)?.cause === "ROUTE_CHANGE_CAUSE_FAILBACK",
+    isBack: hasMoved && changes.at(-1)?.to?.account === IDENTITIES.messenger.account,
   };
 }
 
@@ -47,6 +47,6 @@ export function Story() {
     <//>
     <${Stage} isDone=${stages?.hasMoved} text=${t(name ? "storyMovedWith" : "storyMoved", { name })} />
     <${Stage} isDone=${stages?.hasNotice} text=${t("storyNotice")}><${PageLink} path="/status?lang=${language.value}" class="link">${t("statusPage")}<//><//>
-    <${Stage} isDone=${stages?.isBack} text=${t("storyBack")} />
+    <${Stage} isDone=${stages?.isBack} text=${t(stages?.isBack ? "storyBack" : "storyBackIf")} />
   </ol>`;
 }
