@@ -29,16 +29,18 @@ test("a WeChat conversation continues by email during an outage, and returns", a
   await expect(transcript(page)).toContainText("WeChat is down. The conversation continues by email.");
   await expect(channel).toHaveText("Email working");
   await mailbox.expectToReceive("Your gate is B12.");
-  await mailbox.write("Thank you!\n> Your gate is B12.");
-  await expect(message(page, "Thank you!")).not.toContainText("B12");
 
+  // A customer who has not answered on the fallback returns.
   await channels.setOutage(channels.wechat, false);
-  await message(page, "Thank you!").getByRole("button", { name: "Show quoted text" }).click();
-  await expect(message(page, "Thank you!")).toContainText("Your gate is B12.");
   await expectAccessible(page, "desk-channel-failover");
   await expect(transcript(page)).toContainText("WeChat is back. The conversation continues on WeChat.");
   await reply(page, "Have a good flight.");
   await messenger.expectToReceive("Have a good flight.");
   expect(await messenger.received()).not.toContain("B12");
   expect(await mailbox.received()).not.toContain("good flight");
+
+  await mailbox.write("Thank you!\n> Your gate is B12.");
+  await expect(message(page, "Thank you!")).not.toContainText("B12");
+  await message(page, "Thank you!").getByRole("button", { name: "Show quoted text" }).click();
+  await expect(message(page, "Thank you!")).toContainText("Your gate is B12.");
 });
