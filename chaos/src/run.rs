@@ -586,14 +586,11 @@ impl<'r> ScenarioRun<'r> {
         let led = self.monitor.leader_history();
         report.leaders_changed = metrics::leaders_changed(&led, &self.timeline, lasted_us);
         report.leader_changes = report.leaders_changed.values().copied().max().unwrap_or(0);
-        self.events
-            .extend(led.into_iter().map(|leads| TimelineEvent {
-                at_us: leads.at_us,
-                label: format!(
-                    "{} leads {} in term {}",
-                    leads.node, leads.group, leads.term
-                ),
-            }));
+        for leads in led {
+            let (node, group, at_us) = (leads.node, leads.group, leads.at_us);
+            let label = format!("{node} leads {group} in term {}", leads.term);
+            self.events.push(TimelineEvent { at_us, label });
+        }
         self.events.sort_by_key(|mark| mark.at_us);
         report.check_limits(self.scenario);
         if let Some(counts) = self.network.counts() {

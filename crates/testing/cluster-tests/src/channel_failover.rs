@@ -1,5 +1,6 @@
 //! Tests in which customers write through the simulated provider, and it or a node fails.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use channel_simulator::v1 as simulator;
@@ -37,6 +38,7 @@ async fn until<T>(what: &str, check: impl AsyncFn() -> Option<T>) -> T {
 /// A cluster with a simulated messenger that falls back to a simulated mailbox.
 struct Center {
     env: Env,
+    clock: memory::ManualClock,
     dev: DevCluster,
     /// A client of the nodes that do not lead the cell.
     admin: Client,
@@ -45,7 +47,8 @@ struct Center {
 
 impl Center {
     async fn start(seed: u64) -> Self {
-        let env = memory::env(seed);
+        let (mut env, clock) = (memory::env(seed), memory::ManualClock::default());
+        env.clock = Arc::new(clock.clone());
         let dev = formed_with(&env, slow_heartbeat_options()).await;
         let (addresses, leader) = addresses_leader_last(&dev).await;
         let admin = client_of(&env, &addresses[..2]);
@@ -67,6 +70,7 @@ impl Center {
         }
         Self {
             env,
+            clock,
             dev,
             admin,
             leader,
@@ -263,6 +267,8 @@ async fn outage_moves_conversations_with_their_agent_and_position_and_they_fail_
     center.set_down(false).await;
     center.transcript(&stranger, "still there?").await;
     center.wait_for_incident(IncidentState::Resolved).await;
+    // Failback follows after the channel has been up for ten seconds.
+    center.clock.advance_ms(11_000);
     center.wait_for_route(&active, MESSENGER).await;
     center.wait_for_route(&waiting, MESSENGER).await;
     assert_eq!(places().await, before);

@@ -34,7 +34,7 @@ export const t = translator({
   eraseConfirm: { en: "I have checked that all of these belong to this customer", de: "Ich habe geprüft, dass alle zu diesem Kunden gehören", "zh-Hans": "我已确认以上身份均属于该客户", "zh-Hant": "我已確認以上身分都屬於該客戶" },
   eraseDeletes: { en: "Their profile, their files and the records about them are deleted.", de: "Das Profil, die Dateien und die Datensätze zum Kunden werden gelöscht.", "zh-Hans": "其档案、文件及相关记录将被删除。", "zh-Hant": "其客戶檔案、附件及相關紀錄將被刪除。" },
   eraseDone: { en: "The customer was erased.", de: "Der Kunde wurde gelöscht.", "zh-Hans": "客户数据已抹除。", "zh-Hant": "客戶資料已清除。" },
-  eraseForGood: { en: "Erase permanently", de: "Endgültig löschen", "zh-Hans": "永久抹除", "zh-Hant": "永久清除" },
+  erasePermanently: { en: "Erase permanently", de: "Endgültig löschen", "zh-Hans": "永久抹除", "zh-Hant": "永久清除" },
   eraseHides: { en: "Their conversations on all channels can never be read again. Reports still count them.", de: "Die Unterhaltungen aus allen Kanälen sind nie wieder lesbar. Berichte zählen sie weiterhin.", "zh-Hans": "其在所有渠道的会话将永远无法查看，但仍计入报表。", "zh-Hant": "其在所有管道的對話將永遠無法檢視，但仍計入報表。" },
   eraseIdentities: { en: "These identities are erased, including unverified and merged ones:", de: "Diese Identitäten werden gelöscht, auch nicht verifizierte und zusammengeführte:", "zh-Hans": "以下身份将被抹除，包括未验证的和合并而来的：", "zh-Hant": "以下身分將被清除，包括未驗證的和合併而來的：" },
   eraseQuestion: { en: "Erase {name}?", de: "{name} löschen?", "zh-Hans": "抹除 {name} 的数据？", "zh-Hant": "要清除 {name} 的資料嗎？" },

@@ -65,7 +65,7 @@ export function EraseDialog({ customer, onChange, onClose }) {
     onChange();
   }
   return html`<${Dialog} danger title=${t("eraseQuestion", { name: profileName(customer) })} description=${t("eraseText")}
-    submitLabel=${t("eraseForGood")} onSubmit=${submit} onClose=${onClose}>
+    submitLabel=${t("erasePermanently")} onSubmit=${submit} onClose=${onClose}>
     <ul class="consequences">${CONSEQUENCES.map((key) => html`<li class="row top">${icon("circle-x", "s")}${t(key)}</li>`)}</ul>
     <p class="medium">${t("eraseIdentities")}</p>
     <ul class="profile-list">${customer.identities.map((identity) => html`<${IdentityRow} identity=${identity} />`)}</ul>

@@ -52,7 +52,7 @@ export const t = translator({
   fallbackOrder: { en: "Fallback order", de: "Ausweichreihenfolge", "zh-Hans": "备用顺序", "zh-Hant": "備援順序" },
   fileTypes: { en: "File types", de: "Dateitypen", "zh-Hans": "文件类型", "zh-Hant": "檔案類型" },
   fileTypesText: { en: "A file's content determines its type, not its name. Programs are never allowed.", de: "Der Inhalt bestimmt den Typ einer Datei, nicht ihr Name. Programme sind nie erlaubt.", "zh-Hans": "文件类型按内容而非文件名判断。可执行程序一律禁止。", "zh-Hant": "檔案類型依內容而非檔名判斷。可執行程式一律禁止。" },
-  forCustomers: { en: "What customers are told", de: "Angaben für Kunden", "zh-Hans": "告知客户的信息", "zh-Hant": "告知客戶的資訊" },
+  forCustomers: { en: "Information for customers", de: "Angaben für Kunden", "zh-Hans": "告知客户的信息", "zh-Hant": "告知客戶的資訊" },
   forCustomersText: { en: "Notices use these when this channel or another one is down.", de: "Hinweise verwenden diese Angaben, wenn dieser oder ein anderer Kanal ausfällt.", "zh-Hans": "此渠道或其他渠道故障时，通知会使用这些信息。", "zh-Hant": "此管道或其他管道故障時，通知會使用這些資訊。" },
   health: { en: "Health", de: "Zustand", "zh-Hans": "运行状况", "zh-Hant": "運作狀況" },
   healthText: { en: "If one site cannot reach the provider, another one sends for it.", de: "Erreicht ein Standort den Anbieter nicht, sendet ein anderer für ihn.", "zh-Hans": "某个站点无法连接服务商时，由其他站点代为发送。", "zh-Hant": "某個站點無法連線至服務供應商時，由其他站點代為傳送。" },
