@@ -301,7 +301,7 @@ impl Service {
         Ok((stored, remarks))
     }
 
-    /// Returns a stored file, or the reason that the message goes on without it.
+    /// Returns a stored file, or the reason that the message is accepted without the file.
     async fn store_file(
         &self,
         arrival: &Arrival<'_>,
