@@ -59,15 +59,23 @@ def start(function):
 
 
 def accept_offers():
+    """Reconnects when the stream ends with an error, as it does until the agent's cell has a leader."""
+    while error := run_session():
+        print("the agent's stream ended:", error["message"], file=sys.stderr)
+        time.sleep(0.5)
+
+
+def run_session():
     hello = {"agent": AGENT, "requestId": "login", "deviceId": "test", "status": {"ready": True}}
     hello = json.dumps({"hello": hello}).encode()
     frame = struct.pack(">BI", 0, len(hello)) + hello
     stream = post("api.v1.AgentService/AgentSession", frame, "application/connect+json")
     while header := stream.read(5):
         event = json.loads(stream.read(struct.unpack(">BI", header)[1]))
+        if "error" in event:
+            return event["error"]
         if "welcome" in event:
             agent["session"] = event["welcome"]["session"]
-            start(send_heartbeats)
         if offer := event.get("offer"):
             write("api.v1.AgentService/AcceptOffer", **agent, offerId=offer["offerId"], ownerEpoch=offer["ownerEpoch"])
 
@@ -283,6 +291,7 @@ def every_sample_is_stored_and_bounces_are_not_answered():
 connect_channel(password="secret")
 start(accept_offers)
 until("the agent's session", lambda: "session" in agent)
+start(send_heartbeats)
 for check in (
     reply_is_threaded_even_after_closing,
     bounce_marks_the_reply_as_failed,

@@ -4,6 +4,7 @@
 //! to loopback, because the nodes accept the well-known credential `dev`.
 //! Console output and sample dialogues are in `cli`.
 
+mod disk;
 mod wan;
 
 use std::net::{Ipv4Addr, SocketAddr};
@@ -18,7 +19,7 @@ use config::{
 use futures::future::{join_all, select_all, try_join_all};
 use node_admin::ProcessHandles;
 use platform::Env;
-use platform::memory::{MemoryDisk, MemoryIndexes};
+use platform::memory::MemoryIndexes;
 use storage::archive::ArchiveOptions;
 use telemetry::log::LogContext;
 use topology::ControlState;
@@ -268,7 +269,7 @@ fn node_env(env: &Env, options: &DevOptions, links: &WanLinks, config: &Config) 
     let mut node = env.clone().with_span(&context.span());
     node.random = env.random.fork();
     if options.data.is_none() {
-        node.disk = Arc::new(MemoryDisk::default());
+        node.disk = Arc::new(disk::OverlayDisk::new(env.disk.clone()));
         node.indexes = Arc::new(MemoryIndexes);
     }
     node.network = links.wrap(env, &context.site);
@@ -282,7 +283,7 @@ pub fn config(options: &DevOptions, at: usize) -> Config {
     config.cluster.name = "dev".to_owned();
     config.site.name = site.to_owned();
     config.site.region = region.to_owned();
-    let memory = Path::new("/memory");
+    let memory = Path::new(disk::MEMORY_ROOT);
     config.node.data_dir = options
         .data
         .as_deref()
