@@ -43,7 +43,13 @@ pub async fn run(ctx: ClientCtx, signals: LoadSignals) {
             actions: FuturesUnordered::new(),
         };
         agent.work(session).await;
-        ctx.pause().await;
+        // A pause can be longer than the time that the clients get to stop.
+        let mut stop = signals.stop.clone();
+        tokio::select! {
+            biased;
+            _ = stop.wait_for(|stop| *stop) => {}
+            () = ctx.pause() => {}
+        }
     }
 }
 
