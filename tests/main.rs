@@ -7,6 +7,7 @@
 mod admin;
 mod drain;
 mod frozen;
+mod incidents;
 mod login;
 mod metrics;
 mod offers;

@@ -13,7 +13,7 @@ test("an agent signs in, sees only their own screens, and signs out", async ({ p
   await page.getByLabel("Password").fill(PASSWORD);
   await page.keyboard.press("Enter");
   await expect(page.getByText("This screen needs the role Admin.")).toBeVisible();
-  await expect(page.getByRole("navigation", { name: "Main" }).getByRole("link")).toHaveText(["Desk", "Team", "Incidents", "Settings"]);
+  await expect(page.getByRole("navigation", { name: "Main" }).getByRole("link")).toHaveText(["Desk", "Team", "Customers", "Incidents", "Settings"]);
 
   const otherTab = await context.newPage();
   await otherTab.goto(`${cluster.url}/team`);

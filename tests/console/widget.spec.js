@@ -129,6 +129,7 @@ test("messages survive lost answers, a dead site and a reload, in order and once
     await page.unroute("**/*.ConversationService/*");
     await expect(texts(widget)).toHaveText(["one", "two", "three"]);
     await expect(widget.getByText("Reconnecting…")).toBeHidden();
+    await expect(widget.getByText("Sending", { exact: true })).toHaveCount(0);
   });
 
   await test.step("a failed message is retried with its request ID", async () => {

@@ -156,7 +156,12 @@ impl CliError {
         let dir = dir.unwrap_or(Path::new("."));
         Self::new(format!("cannot write {}: {error}", path.display()))
             .with_reason("FILE_UNWRITABLE")
-            .with_hint(format!("ls -ld {}", dir.display()))
+            .with_hint(match error.kind() {
+                std::io::ErrorKind::AlreadyExists => {
+                    "the same command with another name".to_owned()
+                }
+                _ => format!("ls -ld {}", dir.display()),
+            })
     }
 
     /// Sets the suggested next step.

@@ -116,6 +116,11 @@ pub(crate) async fn transfer(
                 let error: Value = serde_json::from_slice(&bytes).unwrap_or_default();
                 return Err(
                     match (error["message"].as_str(), error["reason"].as_str()) {
+                        (Some(message), Some(reason @ ("NOT_ALLOWED" | "MESSAGE_TOO_LARGE"))) => {
+                            let refused = CliError::new(message).with_exit(Exit::Refused);
+                            let hint = "antiphon attachment settings, to see the limits";
+                            refused.with_reason(reason).with_hint(hint)
+                        }
                         (Some(message), Some(reason)) => CliError::new(message).with_reason(reason),
                         _ => CliError::new(format!("{address} responded with {status}")),
                     },

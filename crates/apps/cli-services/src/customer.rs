@@ -109,7 +109,11 @@ async fn find(client: &Client, customer: &str) -> Result<api::Customer, CliError
     match customer.parse::<IdentityArg>() {
         Ok(identity) => request.identity = Some(identity.0),
         Err(_) if customer.starts_with("cus_") => request.customer_id = customer.to_owned(),
-        Err(_) => request.conversation_id = customer.to_owned(),
+        Err(_) if customer.contains('-') => request.conversation_id = customer.to_owned(),
+        Err(_) => {
+            let forms = "a profile ID, ACCOUNT:ADDRESS or a conversation ID";
+            return Err(CliError::usage(format!("{customer} is not {forms}")));
+        }
     }
     Ok(client.call(request).await?.customer.unwrap_or_default())
 }
@@ -327,6 +331,10 @@ async fn merge(conn: &CliConnection, customer: &str, into: &str) -> Result<Exit,
 }
 
 async fn unmerge(conn: &CliConnection, id: String) -> Result<Exit, CliError> {
+    if !id.starts_with("cus_") {
+        let error = CliError::usage(format!("{id} is not the ID of a merged profile"));
+        return Err(error.with_hint(format!("antiphon customer show {id}, which lists them")));
+    }
     let done = format!("restored {id}");
     let request = api::UnmergeCustomerRequest {
         request_id: String::new(),

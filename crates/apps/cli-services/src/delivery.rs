@@ -13,6 +13,8 @@ use cli_kit::OutputFormat;
 use crate::args::{DeliveryCommand, DeliveryTargetArgs};
 use crate::channel::{confirm, health_label};
 
+const YEAR_MS: u64 = 365 * 86_400_000;
+
 /// Runs one of the subcommands.
 pub async fn run(command: DeliveryCommand, terminal: Terminal) -> Result<Exit, CliError> {
     match command {
@@ -134,8 +136,11 @@ async fn show(conn: &CliConnection, id: String, terminal: Terminal) -> Result<()
     let mut row = |name: &str, value: String| table.add_row([name.to_owned(), value]);
     row("replies go to", describe(found.route.as_ref()));
     row("health", health_label(found.health(), terminal));
-    if found.window_ends_wall_ms > 0 {
-        row("window ends", format_timestamp(found.window_ends_wall_ms));
+    match found.window_ends_wall_ms {
+        0 => {}
+        // The window of a customer who has never written counts from the start of Unix time.
+        ..YEAR_MS => row("window ends", "closed: the customer has not written".into()),
+        end_ms => row("window ends", format_timestamp(end_ms)),
     }
     if let Some(left) = found.replies_left {
         row("replies left", left.to_string());

@@ -113,6 +113,23 @@ fn by_language(arguments: &[String]) -> impl Iterator<Item = (String, String)> {
     })
 }
 
+/// Parses a text for [`by_language`]. A prefix that looks like a language must be a supported one,
+/// because customers would otherwise see it as part of the English text.
+pub(crate) fn parse_text(argument: &str) -> Result<String, String> {
+    let is_tag = |prefix: &str| {
+        let (language, rest) = prefix.split_once(['-', '_']).unwrap_or((prefix, ""));
+        let is_letters = |part: &str| part.bytes().all(|byte| byte.is_ascii_alphabetic());
+        language.len() == 2 && is_letters(language) && is_letters(rest)
+    };
+    match argument.split_once('=') {
+        Some((prefix, _)) if is_tag(prefix) && !LANGUAGES.contains(&prefix) => Err(format!(
+            "the language must be one of {}; for an English text, start with en=",
+            LANGUAGES.join(", ")
+        )),
+        _ => Ok(argument.to_owned()),
+    }
+}
+
 fn set<T>(field: &mut T, value: Option<T>) {
     if let Some(value) = value {
         *field = value;
@@ -360,8 +377,8 @@ async fn show(args: IncidentReadArgs) -> Result<Exit, CliError> {
         return Ok(Exit::Ok);
     }
     let incident = found.incident.unwrap_or_default();
-    outln!("{}", incident_table(std::slice::from_ref(&incident)));
-    outln!("{}", detail_table(&incident, &found.scripts));
+    out!("{}\n", incident_table(std::slice::from_ref(&incident)));
+    out!("{}\n", detail_table(&incident, &found.scripts));
     let mut table = new_table(&["TIME (UTC)", "BY", "EVENT", "DETAILS"]);
     for entry in found.timeline {
         table.add_row([
@@ -438,6 +455,8 @@ mod tests {
     fn text_is_english_unless_it_starts_with_a_language() {
         let given = ["de=Störung".to_owned(), "1+1=2".to_owned()];
         let expected = [("de", "Störung"), ("en", "1+1=2")];
+        assert!(given.iter().all(|text| parse_text(text).is_ok()));
+        assert!(parse_text("zh=你好").unwrap_err().contains("zh-Hans"));
         assert!(by_language(&given).eq(expected.map(|it| (it.0.to_owned(), it.1.to_owned()))));
     }
 }

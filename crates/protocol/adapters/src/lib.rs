@@ -27,6 +27,11 @@ pub trait AdapterFactory: Send + Sync + 'static {
     /// Returns the adapter's name and options.
     fn spec(&self) -> &'static AdapterSpec;
 
+    /// Returns true if an account with these options exchanges mail with email addresses.
+    fn is_email(&self, _options: &std::collections::BTreeMap<String, String>) -> bool {
+        false
+    }
+
     /// Validates the options and creates an adapter, without contacting the provider.
     ///
     /// # Errors

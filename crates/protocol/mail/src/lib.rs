@@ -56,6 +56,10 @@ impl AdapterFactory for EmailFactory {
         &settings::SPEC
     }
 
+    fn is_email(&self, _: &std::collections::BTreeMap<String, String>) -> bool {
+        true
+    }
+
     async fn build(
         &self,
         _account: &str,

@@ -101,8 +101,11 @@ impl Incidents for World {
 
 #[async_trait::async_trait]
 impl Channels for World {
-    fn info(&self, _: &str) -> Option<ChannelInfo> {
-        Some(ChannelInfo::default())
+    fn info(&self, account: &str) -> Option<ChannelInfo> {
+        Some(ChannelInfo {
+            is_email: account == ACCOUNT,
+            ..ChannelInfo::default()
+        })
     }
 
     async fn send(&self, _: &Address, _: &str, _: &str) -> Result<(), Refusal> {
@@ -249,6 +252,10 @@ async fn retry_completes_a_left_message() {
         }),
         revision: 0,
     };
+    let mut to_messenger = set.clone();
+    to_messenger.settings.as_mut().unwrap().email_account = "app-us".to_owned();
+    let refused = fixture.call(staff(Role::Admin), &to_messenger).await;
+    assert_eq!(refused, Err(ErrorReason::FieldInvalid));
     fixture.call(staff(Role::Admin), &set).await.unwrap();
     let mut request = call_me("");
     (request.phone, request.email) = (String::new(), "Ann@Example.com".to_owned());

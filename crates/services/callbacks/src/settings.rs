@@ -90,8 +90,8 @@ fn check_email_account(
         return Err(field_invalid(field, "has a different data residency"));
     }
     match context.links.channels.get()?.info(email_account) {
-        Some(_) => Ok(()),
-        None => Err(field_invalid(field, "has no adapter that sends replies")),
+        Some(info) if info.is_email => Ok(()),
+        _ => Err(field_invalid(field, "has no email adapter")),
     }
 }
 

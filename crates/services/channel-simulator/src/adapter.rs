@@ -37,6 +37,10 @@ impl AdapterFactory for Factory {
         &SPEC
     }
 
+    fn is_email(&self, options: &std::collections::BTreeMap<String, String>) -> bool {
+        options.get("kind").is_some_and(|kind| kind == "mailbox")
+    }
+
     async fn build(
         &self,
         account: &str,

@@ -64,6 +64,27 @@ async fn conversation_moves_to_a_verified_identity_and_returns_after_recovery() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn unlinked_identity_neither_receives_replies_nor_joins_the_conversation() {
+    let node = linked().await;
+    node.set_down(CHAT, true);
+    wait(5).await;
+    node.write(MAIL, ADDRESS, "here I am").await;
+    node.set_down(CHAT, false);
+    wait(20).await;
+    assert_eq!(account_of(&node, "c1-1").await, MAIL);
+
+    node.world.people.lock().clear();
+    node.world.reply("c1-1", "secret");
+    wait(1).await;
+    assert_eq!(node.sent(CHAT), ["secret"]);
+    assert!(!node.sent(MAIL).contains(&"secret".to_owned()));
+    let before = node.world.messages("c1-1");
+    node.write(MAIL, ADDRESS, "a stranger").await;
+    assert_eq!(node.world.messages("c1-1"), before);
+    assert_eq!(account_of(&node, "c1-1").await, CHAT);
+}
+
+#[tokio::test(start_paused = true)]
 async fn hanging_provider_is_down_within_5_s_and_blocks_no_other_channel() {
     let node = linked().await;
     let messages = (0..70)

@@ -241,6 +241,9 @@ impl Service {
         let is_verified =
             |routing: &Routing| routing.aliases.iter().any(|it| it.identity() == *sender);
         if let Some(open) = answered.as_ref().filter(|it| !it.is_closed) {
+            if self.is_unlinked(open, sender).await? {
+                return Ok((None, false));
+            }
             return Ok((Some(open.clone()), is_verified(open)));
         }
         let (own, aliased) =
@@ -249,14 +252,11 @@ impl Service {
             return Ok((message.is_automatic.then_some(own), false));
         }
         if let Some(found) = aliased.or(answered) {
-            let is_verified = is_verified(&found);
-            // Staff may have separated the two identities since the alias was made.
-            if is_verified && found.is_closed {
-                let routes = self.verified_routes(&found.owner()).await;
-                if !routes.is_ok_and(|all| all.iter().any(|it| it.identity() == *sender)) {
-                    return Ok((None, false));
-                }
+            // If the profile is unavailable, a new conversation is better than a delayed message.
+            if self.is_unlinked(&found, sender).await.unwrap_or(true) {
+                return Ok((None, false));
             }
+            let is_verified = is_verified(&found);
             return Ok((Some(found), is_verified));
         }
         Ok((self.interrupted_routing(sender).await, true))

@@ -37,7 +37,10 @@ fn from_provider(error: ProviderError) -> Refusal {
 impl Channels for Service {
     fn info(&self, account: &str) -> Option<ChannelInfo> {
         let settings = self.control::<Account>(account)?.settings?;
+        let factory = self.factories.get(settings.adapter.as_str());
+        let options = settings.options.into_iter().collect();
         Some(ChannelInfo {
+            is_email: factory.is_some_and(|it| it.is_email(&options)),
             display_name: self.display_name(account),
             public_address: settings.public_address,
             hotline: settings.hotline,

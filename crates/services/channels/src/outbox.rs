@@ -156,6 +156,7 @@ impl<'a> Run<'a> {
         if self.routing.route.is_none() {
             return Ok(None);
         }
+        self.leave_unlinked_route(&mut events).await?;
         let reroute_ms = self.reroute(&mut events).await?;
         self.save_routing(events).await?;
         if self.progress.version != self.routing.version {
@@ -264,6 +265,27 @@ impl<'a> Run<'a> {
                 self.move_to(route, RouteChangeCause::Customer, events)
                     .await?
             }
+        }
+        Ok(())
+    }
+
+    /// Returns to the conversation's own route before anything is sent to an identity that staff
+    /// have removed from the customer's profile.
+    async fn leave_unlinked_route(&mut self, events: &mut Transaction) -> Result<(), Refusal> {
+        let (service, routing) = (self.service, &self.routing);
+        let own = service.route_to(&routing.owner());
+        if let Some(home) = &routing.home
+            && service.is_unlinked(routing, &home.identity()).await?
+        {
+            self.routing.home = Some(own.clone());
+        }
+        let routing = &self.routing;
+        let is_announcing = routing.announces && self.progress.announced_version != routing.version;
+        let may_send = is_announcing || self.items.iter().any(|it| rules::outgoing(it).is_some());
+        let current = routing.route().identity();
+        if may_send && service.is_unlinked(routing, &current).await? {
+            self.move_to(own, RouteChangeCause::Failback, events)
+                .await?;
         }
         Ok(())
     }

@@ -102,6 +102,21 @@ impl Service {
             .collect())
     }
 
+    /// Returns true if an identity joined a conversation as a verified one, and staff have since
+    /// separated it from the conversation's customer.
+    pub(crate) async fn is_unlinked(
+        &self,
+        routing: &Routing,
+        identity: &Address,
+    ) -> Result<bool, Refusal> {
+        let is_same = |route: &Route| route.identity() == *identity;
+        if !routing.aliases.iter().any(is_same) {
+            return Ok(false);
+        }
+        let verified = self.verified_routes(&routing.owner()).await?;
+        Ok(!verified.iter().any(is_same))
+    }
+
     /// Directs a verified identity's messages to a conversation, and notes that in `routing`.
     /// Returns false if the identity is in another open conversation.
     pub(crate) async fn claim(

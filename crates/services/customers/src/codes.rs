@@ -138,8 +138,8 @@ async fn witness(
         return Err(not_allowed("the conversation has ended"));
     }
     // With a forged sender, a stranger could link their own phone to the victim's address.
-    let channel = service.account(&conversation.account)?.channel;
-    if channel.as_str().contains("mail") {
+    let channels = service.context.links.channels.get()?;
+    if (channels.info(&conversation.account)).is_some_and(|it| it.is_email) {
         return Err(not_allowed(
             "an email does not prove its sender; send the code to the email address, and ask for it on another channel",
         ));

@@ -53,8 +53,11 @@ struct Others(Mutex<Vec<String>>);
 
 #[async_trait::async_trait]
 impl Channels for Others {
-    fn info(&self, _: &str) -> Option<ChannelInfo> {
-        Some(ChannelInfo::default())
+    fn info(&self, account: &str) -> Option<ChannelInfo> {
+        Some(ChannelInfo {
+            is_email: account.starts_with("mail"),
+            ..ChannelInfo::default()
+        })
     }
     async fn send(&self, _: &Address, _: &str, text: &str) -> Result<(), Refusal> {
         self.0.lock().push(text.to_owned());

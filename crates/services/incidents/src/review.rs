@@ -204,7 +204,7 @@ fn markdown(
     ];
     let figures = [
         (
-            "Minutes open",
+            "Minutes from first opening to resolution",
             impact.duration_ms.div_ceil(60_000).to_string(),
         ),
         ("Affected customers", impact.customers.to_string()),

@@ -62,6 +62,7 @@ impl Channels for Fake {
             display_name: account.to_uppercase(),
             public_address: String::new(),
             hotline: "555".to_owned(),
+            is_email: true,
             fallback_accounts: vec!["mail-de".to_owned(), "web-de".to_owned()],
             is_down: self.0.lock().down.contains(account),
         })

@@ -99,6 +99,8 @@ pub struct ChannelInfo {
     pub hotline: String,
     /// The accounts to use instead, in order of preference.
     pub fallback_accounts: Vec<String>,
+    /// True if the account's customers are email addresses.
+    pub is_email: bool,
     /// True while no site reaches the provider, or while the account is disabled.
     pub is_down: bool,
 }

@@ -102,7 +102,7 @@ pub enum CustomerCommand {
     },
     /// Restore a profile that was merged into another one.
     Unmerge {
-        /// The ID of the merged profile.
+        /// The ID of the merged profile, which `customer show` lists.
         id: String,
         #[command(flatten)]
         conn: ConnectionArgs,

@@ -62,7 +62,7 @@ pub enum IncidentCommand {
         #[command(flatten)]
         target: IncidentWriteArgs,
         /// The script, in English or as LANGUAGE=TEXT. Repeat for each language.
-        #[arg(long, required = true, value_name = "TEXT")]
+        #[arg(long, required = true, value_name = "TEXT", value_parser = crate::incident::parse_text)]
         text: Vec<String>,
     },
     /// Pin a version of the script on the desks in scope.
@@ -88,7 +88,7 @@ pub enum IncidentCommand {
         #[command(flatten)]
         target: IncidentWriteArgs,
         /// The message, in English or as LANGUAGE=TEXT. Repeat for each language.
-        #[arg(long, required = true, value_name = "TEXT")]
+        #[arg(long, required = true, value_name = "TEXT", value_parser = crate::incident::parse_text)]
         text: Vec<String>,
         /// The compensation to record for each customer.
         #[arg(long, value_name = "TEXT")]
@@ -143,10 +143,10 @@ pub struct IncidentDetailsArgs {
     #[arg(long, value_delimiter = ',', value_name = "USER")]
     pub responders: Option<Vec<String>>,
     /// The notice for customers, in English or as LANGUAGE=TEXT. Repeat for each language.
-    #[arg(long, value_name = "TEXT")]
+    #[arg(long, value_name = "TEXT", value_parser = crate::incident::parse_text)]
     pub notice: Vec<String>,
     /// What customers can do meanwhile, in English or as LANGUAGE=TEXT.
-    #[arg(long, value_name = "TEXT")]
+    #[arg(long, value_name = "TEXT", value_parser = crate::incident::parse_text)]
     pub workaround: Vec<String>,
     /// The expected recovery time in UTC, such as 2026-12-19T08:30.
     #[arg(long, value_parser = parse_timestamp, value_name = "TIME")]
