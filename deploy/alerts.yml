@@ -310,3 +310,34 @@ groups:
         annotations:
           summary: "{{ $value }} conversations on channel account {{ $labels.account }} have unsent replies"
           runbook: "runbook.md#channel-outbox-growing"
+
+  - name: antiphon-backups
+    rules:
+      # Every node reports the catalog. `max` ignores a node whose copy is behind.
+      - alert: BackupStale
+        expr: |
+          time() - max(antiphon_backup_last_success_timestamp_seconds)
+            > 2 * (max(antiphon_backup_interval_seconds) > 0) + 900
+        for: 5m
+        labels:
+          severity: page
+        annotations:
+          summary: "The newest complete backup is {{ $value | humanizeDuration }} old"
+          runbook: "runbook.md#backup-stale"
+
+      - alert: BackupFailed
+        expr: max(antiphon_backup_failed) == 1
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The latest backup failed, or is damaged or incomplete"
+          runbook: "runbook.md#backup-failed"
+
+      - alert: OutboundPaused
+        expr: min(antiphon_outbound_paused) == 1
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Channels, webhooks and scheduled backups are still paused after a restore"
+          runbook: "runbook.md#outbound-paused"

@@ -494,3 +494,36 @@ tests:
         eval_time: 25m
         exp_samples:
           - { labels: '{account="wechat"}', value: 1 }
+
+  - name: backups every ten minutes stop succeeding in a cluster that was not resumed
+    interval: 1m
+    input_series:
+      - series: 'antiphon_backup_last_success_timestamp_seconds{instance="fra"}'
+        values: "0x9 600x50"
+      - series: 'antiphon_backup_interval_seconds{instance="fra"}'
+        values: "600x60"
+      - series: 'antiphon_backup_failed{instance="fra"}'
+        values: "0x19 1x40"
+      - series: 'antiphon_outbound_paused{instance="fra"}'
+        values: "0x19 1x40"
+    alert_rule_test:
+      - { alertname: BackupFailed, eval_time: 19m, exp_alerts: [] }
+      - { alertname: OutboundPaused, eval_time: 30m, exp_alerts: [] }
+      - { alertname: BackupStale, eval_time: 45m, exp_alerts: [] }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertname=~"Backup.*|OutboundPaused", alertstate="firing"})
+        eval_time: 55m
+        exp_samples:
+          - { labels: '{alertname="BackupFailed"}', value: 1 }
+          - { labels: '{alertname="BackupStale"}', value: 1 }
+          - { labels: '{alertname="OutboundPaused"}', value: 1 }
+
+  - name: a cluster without a backup schedule is never stale
+    interval: 1m
+    input_series:
+      - series: 'antiphon_backup_last_success_timestamp_seconds{instance="fra"}'
+        values: "0x60"
+      - series: 'antiphon_backup_interval_seconds{instance="fra"}'
+        values: "0x60"
+    alert_rule_test:
+      - { alertname: BackupStale, eval_time: 55m, exp_alerts: [] }

@@ -4,6 +4,7 @@
 //! The description of each top-level command is in the command tree, in `cli`.
 
 mod attachment;
+mod backup;
 mod callback;
 mod channel;
 mod credentials;
@@ -17,6 +18,7 @@ mod widget;
 
 pub use self::attachment::AttachmentArgs;
 pub(crate) use self::attachment::{AttachmentCommand, AttachmentSettingsArgs};
+pub use self::backup::{BackupConfigureArgs, ClusterBackupCommand, S3Args};
 pub use self::callback::CallbackArgs;
 pub(crate) use self::callback::{CallbackCommand, CallbackRequestArgs, CallbackSettingsArgs};
 pub(crate) use self::channel::{

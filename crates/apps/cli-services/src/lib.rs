@@ -10,6 +10,7 @@ pub mod api_key;
 pub mod args;
 pub mod attachment;
 pub mod audit;
+pub mod backup;
 pub mod callback;
 pub mod canned_reply;
 pub mod channel;

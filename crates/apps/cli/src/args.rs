@@ -5,6 +5,7 @@
 //! ones are in `cli_core::args`. The node configuration file is defined in `server::config`.
 
 mod agent;
+mod backup;
 mod cluster;
 mod keys;
 mod login;
@@ -25,6 +26,10 @@ use cli_services::args::{
 };
 use cli_services::audit::AuditArgs;
 
+pub use self::backup::{
+    BackupArgs, BackupCommand, BootstrapSecretArgs, RestoreArgs, SecretFormat, SourceArgs,
+    StoredBackupArgs, UpgradeArgs, UpgradeCommand,
+};
 pub use agent::{AgentArgs, AgentCommand, AgentMoveArgs, AgentSignOutArgs};
 pub use cluster::{
     CellArgs, CellCommand, DrainArgs, DrillArgs, DrillCommand, DrillEndArgs, DrillSiteArgs,
@@ -82,6 +87,14 @@ pub enum Command {
     Join(JoinArgs),
     /// Create join tokens and admin tokens.
     Token(TokenArgs),
+    /// Generate the keys with which every node of a new cluster can run the same command.
+    ///
+    /// This needs no cluster. The output holds the cluster key, so treat it like a private key.
+    BootstrapSecret(BootstrapSecretArgs),
+    /// Configure, create, list, verify and restore backups.
+    Backup(BackupArgs),
+    /// Follow and finalize a rolling upgrade.
+    Upgrade(UpgradeArgs),
     /// Rotate the cluster key.
     Key(KeyArgs),
     /// Force a new single-node cluster after a majority of sites is permanently lost.
@@ -302,6 +315,11 @@ pub struct InitArgs {
     /// which operates independently of the others.
     #[arg(long)]
     pub one_cell: bool,
+    /// Serve with this node alone, which has no redundancy. Other sites can join later.
+    ///
+    /// The profile then defaults to `global`, so that those sites can be anywhere.
+    #[arg(long)]
+    pub single_node: bool,
 }
 
 #[derive(Debug, Args)]

@@ -5,20 +5,25 @@
 //! other modules.
 
 mod admin_token;
+mod backups;
+mod bootstrap_secret;
 mod demo;
 mod dev;
 mod preflight;
 mod process;
 mod recover;
 mod settings;
+mod systemd;
 
 use std::path::{Path, PathBuf};
 
 use config::{Config, LayeredConfig};
-use platform::real::Threads;
+use platform::real::{Production, Threads};
 use server::{InitOptions, NodeError, TimingProfile};
 
 pub use admin_token::admin_token;
+pub use backups::backup;
+pub use bootstrap_secret::bootstrap_secret;
 pub use dev::dev;
 pub use preflight::check;
 pub use process::ShutdownSignals;
@@ -50,6 +55,7 @@ pub fn init(mut args: InitArgs) -> Result<Exit, CliError> {
             .and_then(|profile| TimingProfile::from_name(profile.as_str())),
         routing_config,
         one_cell: args.one_cell,
+        single_node: args.single_node,
     };
     let production = server::production(Threads::default())?;
     let initialized =
@@ -71,6 +77,12 @@ pub fn init(mut args: InitArgs) -> Result<Exit, CliError> {
         "next, start this node: antiphon serve --config {}",
         file.display()
     );
+    if args.single_node {
+        eprintln!(
+            "warning: a single node has no redundancy: if it stops, service stops, and if its disk fails, only a backup has the data"
+        );
+        eprintln!("it becomes redundant when two more sites have joined, which needs no downtime");
+    }
     print_join_steps(&layered.config);
     let data = Path::new(&layered.config.node.data_dir);
     let setup_token = production.block_on(server::setup_token(&production.env(), data))?;
@@ -79,10 +91,18 @@ pub fn init(mut args: InitArgs) -> Result<Exit, CliError> {
     eprintln!(
         "create the first admin, which works once: antiphon user add NAME --role admin --setup-token {setup_token}"
     );
+    print_recovery_key(&production.block_on(server::first_recovery_key(&production.env(), data))?);
     if let Some(note) = routing_note {
         eprintln!("{note}");
     }
     Ok(Exit::Ok)
+}
+
+fn print_recovery_key(key: &::backup::RecoveryKey) {
+    eprintln!("recovery key: {key}");
+    eprintln!(
+        "  store it outside the cluster now: it is not shown again, and no backup can be restored without it"
+    );
 }
 
 /// Returns what the operator must still do about the initial routing configuration, if anything.
@@ -163,6 +183,15 @@ pub fn join(mut args: JoinArgs) -> Result<Exit, CliError> {
 /// Returns true if the data directory belongs to a node that has bootstrapped or joined a cluster.
 fn is_member(data: &Path) -> bool {
     data.join("identity").exists()
+}
+
+/// Refuses a data directory that needs a newer release. The command reports any other problem with
+/// the directory itself.
+pub fn check_data_format(production: &Production, dir: &Path) -> Result<(), CliError> {
+    match production.block_on(server::check_data_format(&production.env(), dir)) {
+        Err(error @ NodeError::ReleaseTooOld { .. }) => Err(node_failure(error)),
+        _ => Ok(()),
+    }
 }
 
 /// Returns the configured data directory, for commands that read it while the node is stopped.
@@ -269,6 +298,10 @@ fn node_failure(error: NodeError) -> CliError {
             .with_reason("PLAN_INVALID")
             .with_exit(Exit::Refused)
             .with_hint("fix the routing configuration, then run the command again"),
+        NodeError::ReleaseTooOld { .. } => failure
+            .with_reason("RELEASE_TOO_OLD")
+            .with_exit(Exit::Refused)
+            .with_hint("the same command with a newer release"),
         NodeError::Listen { .. } => failure.with_hint("antiphon preflight"),
         _ => failure,
     }

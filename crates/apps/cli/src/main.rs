@@ -36,6 +36,7 @@ mod site;
 mod spool;
 mod status;
 mod support_bundle;
+mod upgrade;
 mod usage;
 mod verify;
 mod whatif;
@@ -125,6 +126,8 @@ fn run(cli: Cli, terminal: Terminal) -> Result<Exit, CliError> {
             args::TokenCommand::Join(args) => keys::join_token(&args),
             args::TokenCommand::Admin(args) => local::admin_token(&args),
         },
+        Command::BootstrapSecret(args) => local::bootstrap_secret(&args),
+        Command::Backup(args) => local::backup(args.command, terminal),
         Command::Recover(args) => local::recover(&args),
         Command::Preflight(args) => local::check(args, terminal),
         Command::Verify(args) if args.data.is_some() => verify::run_on_directory(&args, terminal),
@@ -197,12 +200,15 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
         Command::Key(args) => match args.command {
             args::KeyCommand::Rotate(args) => keys::rotate(&args).await,
         },
+        Command::Upgrade(args) => upgrade::run(args.command, terminal).await,
         Command::Version(args) => version(&args),
         Command::Dev(_)
         | Command::Init(_)
         | Command::Serve(_)
         | Command::Join(_)
         | Command::Recover(_)
+        | Command::Backup(_)
+        | Command::BootstrapSecret(_)
         | Command::Preflight(_)
         | Command::Config(_)
         | Command::Token(_)

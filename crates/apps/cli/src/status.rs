@@ -47,7 +47,13 @@ pub async fn run(
     }
     if !args.watch {
         let status = fetch().await?;
-        print(args, &status, &providers::fetch(conn).await, terminal)?;
+        let backups = conn.client.call(backup::v1::GetBackupSettingsRequest {});
+        let (listed, backups) = futures::join!(
+            providers::fetch(conn),
+            with_timeout(providers::TIMEOUT, backups)
+        );
+        print(args, &status, &listed, terminal)?;
+        cli_services::backup::warn_if_paused(&backups.unwrap_or_default());
         return Ok(exit_for_health(&status));
     }
     loop {

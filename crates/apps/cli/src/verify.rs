@@ -35,6 +35,7 @@ const HASH_CHARS: usize = 12;
 pub fn run_on_directory(args: &VerifyArgs, terminal: Terminal) -> Result<Exit, CliError> {
     let dir = args.data.as_deref().unwrap_or_else(|| Path::new("."));
     let production = server::production(Threads::default())?;
+    crate::local::check_data_format(&production, dir)?;
     let verification = verify_directory(production.env().disk, dir);
     let report = production
         .block_on(verification)

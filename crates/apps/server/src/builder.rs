@@ -80,6 +80,14 @@ struct ControlPlane {
 }
 
 impl ControlPlane {
+    fn replicas(&self, cells: &CellHost) -> Arc<dyn backup::Replicas> {
+        Arc::new(crate::backups::LocalReplicas {
+            control: self.group.clone(),
+            state: self.state.clone(),
+            cells: cells.clone(),
+        })
+    }
+
     fn quorum_probe(&self, cells: &CellHost) -> QuorumProbe {
         QuorumProbe::new(self.group.clone(), cells.clone(), self.profile)
     }
@@ -645,7 +653,8 @@ pub(crate) async fn build_node(
     let peer = serve_peers(env, peer_port, &control, (&inner, keys.clone(), &cluster));
     let addresses = (&listeners.addresses, &listeners.advertised);
     let console = console_inputs((config, &deps), (&storage.identity, &control), addresses);
-    let features = crate::services::start(&context, keys.clone(), console).await?;
+    let hosts = (keys.clone() as _, control.replicas(&inner.cells));
+    let features = crate::services::start(&context, hosts, console).await?;
     cluster.console.set(&features.console);
     let client_services = serve_clients(
         (config, env),

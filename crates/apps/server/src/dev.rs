@@ -29,6 +29,7 @@ use crate::TimingProfile;
 use crate::start::{Node, RunMode, archive_options, run_with_archive_options};
 
 pub use codec::routing_toml::SAMPLE as SAMPLE_ROUTING_CONFIG;
+pub use disk::MEMORY_ROOT;
 pub use wan::{WanLinks, one_way};
 
 /// The name and region of each site, in the order of node IDs and ports.
@@ -211,6 +212,7 @@ pub async fn dev_with(
         profile: Some(options.profile()),
         routing_config: Some(options.routing_config.clone().unwrap_or_else(sample)),
         one_cell: options.one_cell,
+        single_node: false,
     };
     match init(&configs[0], &envs[0], init_options)
         .instrument(envs[0].edge.span().clone())

@@ -27,6 +27,15 @@ pub async fn setup_token(env: &Env, dir: &Path) -> io::Result<String> {
     Ok(auth::setup_token(&keyring, &cluster_id))
 }
 
+/// Returns the recovery key that the cluster was created with.
+///
+/// # Errors
+/// Fails if `dir` is unreadable or does not belong to a cluster.
+pub async fn first_recovery_key(env: &Env, dir: &Path) -> io::Result<backup::RecoveryKey> {
+    let key = backup::RecoveryKey::first_of(&read(env, dir).await?.0);
+    key.ok_or_else(|| io::Error::other("the first cluster key is missing"))
+}
+
 async fn read(env: &Env, dir: &Path) -> io::Result<(Keyring, String)> {
     let failed = |cause: String| {
         io::Error::other(format!(

@@ -13,6 +13,7 @@
 //! The components are in the crates under `crates/node`, and the client API is in `api`.
 
 mod api_tls;
+mod backups;
 mod builder;
 pub mod dev;
 mod disk_tokens;
@@ -27,14 +28,17 @@ mod services;
 mod start;
 
 pub use api::edge::check_routing_config_offline;
+pub use backups::{Restored, restore};
+pub use bootstrap::data_format::check as check_data_format;
 pub use bootstrap::probe::{PortKind, identify_port};
 pub use bootstrap::recover::{
     RecoverError, Recovered, RecoveryPlan, SurvivingReplica, plan_recovery, recover,
 };
+pub use bootstrap::secret::BootstrapSecret;
 pub use bootstrap::token::JoinTokens;
 pub use bootstrap::{InitOptions, NodeError, check_recorded_conflict, init};
 pub use control_state::CONTROL_NAME;
-pub use disk_tokens::{recovery_token, setup_token};
+pub use disk_tokens::{first_recovery_key, recovery_token, setup_token};
 pub use introspect::{NodeInspector, ReplicaObservation};
 pub use metrics::{reference as metrics_reference, table as metrics_table};
 pub use node_admin::ProcessHandles;

@@ -13,6 +13,7 @@ use telemetry::metrics::MetricDesc;
 const SERVICE_METRICS: &[&[MetricDesc]] = &[
     service_kit::METRICS,
     audit::METRICS,
+    backup::METRICS,
     channels::METRICS,
     webhooks::METRICS,
 ];

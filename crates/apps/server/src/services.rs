@@ -32,7 +32,7 @@ pub(crate) struct Services {
 /// Starts every service, with its workers and timers.
 pub(crate) async fn start(
     context: &ServiceContext,
-    keys: Arc<dyn KeyHost>,
+    (keys, replicas): (Arc<dyn KeyHost>, Arc<dyn backup::Replicas>),
     (node, routing_config): (LocalNode, RoutingConfigWatch),
 ) -> io::Result<Services> {
     let mut registry = Registry::default();
@@ -49,6 +49,7 @@ pub(crate) async fn start(
     };
     let authenticator = auth::register(context, &mut registry, deps).await?;
     cluster_keys::register(context, &mut registry, keys);
+    backup::register(context, &mut registry, replicas);
     webhooks::register(context, &mut registry).await?;
     let is_dev = node.dev_credentials;
     let widgets = widget::register(context, &mut registry, routing_config);

@@ -11,7 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::StreamRegistry;
-use bootstrap::{NodeError, NodeKeys, check_identity, join, replace, wal_options};
+use bootstrap::{
+    NodeError, NodeKeys, check_identity, data_format, join, replace, secret, wal_options,
+};
 use cells::CellHost;
 use cells::intake_hook::IntakeHookClient;
 use cluster_keys::KeyHost;
@@ -330,6 +332,13 @@ async fn start(
     let cluster_key = storage.keys.keyring().clone();
     let running = build_node((config, env), (listeners, storage), telemetry, deps, stop).await?;
     spawn_config_watcher(env, &running);
+    let follow = data_format::follow(env.clone(), dir.clone(), running.cluster.watch_control());
+    let follow = running
+        .stop
+        .token()
+        .clone()
+        .run_until_cancelled_owned(follow);
+    env.edge.spawn("data format", follow).detach();
     replace::spawn_tasks(
         env,
         dir,
@@ -422,7 +431,9 @@ async fn open(
     archive_options: ArchiveOptions,
 ) -> Result<NodeStorage, NodeError> {
     let dir = PathBuf::from(&config.node.data_dir);
+    secret::init_if_first(config, env).await?;
     let mut data = DataDir::open(env, &dir).await?;
+    data_format::check(env, &dir).await?;
     let mut seeds = Vec::new();
     let mut identity = match data.identity().cloned() {
         Some(identity) => {
@@ -435,7 +446,7 @@ async fn open(
             });
         }
         None => {
-            let (identity, members) = join::join(config, env, &dir, advertised).await?;
+            let (identity, members) = secret::join(config, env, &dir, advertised).await?;
             data.claim(identity.clone()).await?;
             seeds = members;
             identity

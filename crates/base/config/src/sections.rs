@@ -19,6 +19,12 @@ crate::keys::declare! {
         /// The token from `antiphon token join`, which a node needs only while its data directory is
         /// empty. Its value is never displayed.
         join_token: String = String::new();
+        /// The path of the file from `antiphon bootstrap-secret`. With it, a node whose data
+        /// directory is empty needs no `cluster.join_token`.
+        bootstrap_file: String = String::new();
+        /// The name of the one node that creates the cluster from `cluster.bootstrap_file`, if its
+        /// data directory is empty and no address in `cluster.join` answers.
+        bootstrap_node: String = String::new();
         /// The expected timing profile (set of Raft timeouts). If empty, the cluster's profile is
         /// used.
         profile: String = String::new(), one_of(crate::check::TIMING_PROFILES);

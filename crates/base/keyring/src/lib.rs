@@ -51,6 +51,11 @@ impl Keyring {
     pub fn generate(random: &Random) -> Self {
         let mut key = Key::default();
         random.fill(&mut key);
+        Self::from_key(key)
+    }
+
+    /// Creates a keyring whose only key is `key`.
+    pub fn from_key(key: Key) -> Self {
         let by_id = BTreeMap::from([(1, key)]);
         Self(Arc::new(RwLock::new(Keys { active: 1, by_id })))
     }
@@ -63,6 +68,16 @@ impl Keyring {
     /// Adds a key, or replaces the one with the same ID, without activating it.
     pub fn insert(&self, id: KeyId, key: Key) {
         self.0.write().by_id.insert(id, key);
+    }
+
+    /// Generates a key with a higher ID than all others, and activates it. This is only for a
+    /// keyring that no other node shares.
+    pub fn rotate(&self, random: &Random) {
+        let (mut keys, mut key) = (self.0.write(), Key::default());
+        random.fill(&mut key);
+        let id = keys.by_id.keys().fold(keys.active, |a, b| a.max(*b)) + 1;
+        keys.by_id.insert(id, key);
+        keys.active = id;
     }
 
     /// Returns a cluster key, in order to send it to another node.

@@ -6,6 +6,7 @@
 
 mod ca_roots;
 pub mod http;
+pub mod s3;
 pub mod signing;
 
 use std::io;

@@ -409,6 +409,18 @@ impl RunningGroup {
         self.maintenance.snapshot().await
     }
 
+    /// Captures the applied state for a backup. Nothing is written, and the replica is not paused.
+    ///
+    /// Returns `None` if the replica is halted or stopped, or if its log has not yet written the
+    /// applied entries, which is temporary.
+    pub async fn export(&self) -> Option<crate::ExportedState> {
+        let exporting = self.raft.with_state_machine(|replica| {
+            let exported = replica.export();
+            Box::pin(async move { exported })
+        });
+        exporting.await.ok().flatten()
+    }
+
     /// Stops the replica. It no longer responds to peers or appends entries.
     pub async fn shutdown(&self) {
         self.host.transport.unregister_group(self.group.0);

@@ -16,6 +16,7 @@ mod directory;
 mod election_priority;
 mod erased;
 mod error;
+mod export;
 mod force_new_cluster;
 mod group;
 mod host;
@@ -43,6 +44,7 @@ pub mod wire;
 
 pub use directory::{Directory, Members};
 pub use error::{MembershipError, StartError};
+pub use export::{ExportedState, import_state};
 pub use force_new_cluster::force_new_cluster;
 pub use group::{GroupHandle, GroupOptions, GroupSpec, ReplicaProgress, RunningGroup, SkipMarker};
 pub use host::Host;

@@ -195,6 +195,16 @@ pub(crate) struct CapturedState {
     pub(crate) chain: Option<ChainHash>,
 }
 
+impl CapturedState {
+    /// Encodes the metadata that is stored with the snapshot.
+    pub(crate) fn header(&self) -> Bytes {
+        let mut header = wire::meta_to_proto(&self.meta);
+        let chain = self.chain.map(|chain| Bytes::copy_from_slice(&chain.0));
+        header.chain = chain.unwrap_or_default();
+        header.encode_to_vec().into()
+    }
+}
+
 /// A snapshot that has been written to the store, with its metadata.
 pub(crate) struct WrittenSnapshot {
     pub(crate) file: storage::Snapshot,
@@ -226,13 +236,7 @@ impl ReplicaContext {
         &self,
         frozen: CapturedState,
     ) -> io::Result<WrittenSnapshot> {
-        let mut header = wire::meta_to_proto(&frozen.meta);
-        let chain = frozen.chain.map(|chain| Bytes::copy_from_slice(&chain.0));
-        header.chain = chain.unwrap_or_default();
-        let begun = self
-            .store
-            .begin(self.group, header.encode_to_vec().into())
-            .await;
+        let begun = self.store.begin(self.group, frozen.header()).await;
         let mut writer = begun.map_err(io::Error::other)?;
         let mut state = frozen.state;
         loop {

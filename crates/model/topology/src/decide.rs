@@ -77,6 +77,11 @@ pub(super) fn decide(topology: &ControlState, command: &ControlCommand) -> Contr
         ControlCommand::RecordSiteRtts { site, rtt_ms } => {
             super::rtt::decide_record_rtts(topology, site, rtt_ms)
         }
+        ControlCommand::FinalizeUpgrade(version) => {
+            let is_newer = *version > topology.cluster_version;
+            let finalized = is_newer.then_some(ControlEvent::UpgradeFinalized(*version));
+            Ok((ControlOutcome::Nothing, finalized.into_iter().collect()))
+        }
     }
 }
 

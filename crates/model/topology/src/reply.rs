@@ -78,6 +78,8 @@ pub enum ControlEvent {
         /// Whether all sites share one cell.
         one_cell: bool,
     },
+    /// The cluster may use this state machine version from now on.
+    UpgradeFinalized(types::ids::MachineVersion),
     /// A node joined the cluster.
     NodeJoined {
         /// The ID of the node.

@@ -31,6 +31,7 @@ use types::ids::{
     RoutingConfigVersion, SiteId, StaffId,
 };
 use types::routing_config::{RoutingConfig, VersionedRoutingConfig};
+use types::version::FIRST_VERSION;
 
 /// The number of routing configuration versions that are retained: enough to compare with last
 /// week's version and roll back to it. Versions share no data, and each holds at most 1 MiB of
@@ -201,6 +202,9 @@ pub struct ControlState {
     pub wall_ms: u64,
     /// The cluster's identity and settings, or `None` before it is bootstrapped.
     pub cluster: Option<ClusterRecord>,
+    /// The newest state machine version that the cluster may use. It starts as the version of the
+    /// first node, and rises only when an operator finalizes an upgrade.
+    pub cluster_version: MachineVersion,
     /// The ID to assign to the next node.
     pub next_node: NodeId,
     /// The ID to assign to the next cell.
@@ -284,6 +288,7 @@ impl Default for ControlState {
             now: CellTime(0),
             wall_ms: 0,
             cluster: None,
+            cluster_version: FIRST_VERSION,
             next_node: FIRST_NODE,
             next_cell: FIRST_CELL,
             sites: BTreeMap::new(),
@@ -399,6 +404,27 @@ impl ControlStateMachine {
         }
     }
 
+    /// Turns the state from a backup into that of a new cluster, whose only member is a new node at
+    /// a known site. Cells that are not in `restored_cells` are abandoned. Returns the node's ID.
+    ///
+    /// This is not a command. It is applied to a snapshot before the group has any replica.
+    pub fn restore_to(
+        &mut self,
+        cluster: ClusterId,
+        node: NodeRecord,
+        restored_cells: BTreeSet<CellId>,
+    ) -> NodeId {
+        let id = self.state.next_node;
+        self.state.nodes.insert(id, node);
+        self.state.next_node = NodeId(id.0.saturating_add(1));
+        self.force_new_cluster(&ForceNewCluster {
+            cluster,
+            node: id,
+            surviving_cells: restored_cells,
+        });
+        id
+    }
+
     /// Writes the transaction of a command that is about to take effect, or refuses the command.
     fn write_attached(
         &mut self,
@@ -436,6 +462,7 @@ impl ControlStateMachine {
                 });
             }
             ControlEvent::NodeJoined { id, node, site } => self.join_node(*id, node, site),
+            ControlEvent::UpgradeFinalized(version) => control.cluster_version = *version,
             ControlEvent::NodeUpdated(moved) => self.update_node(moved),
             ControlEvent::NodeDecommissioning {
                 node,
@@ -474,9 +501,7 @@ impl ControlStateMachine {
             ControlEvent::RegionMoved { region, cell } => control.move_region(region, *cell),
             ControlEvent::AgentsMoved(agents) => control.move_agents(agents),
             ControlEvent::SiteStateChanged { site, state } => self.set_site_state(site, *state),
-            ControlEvent::NodeAbsenceChanged { node, absent } => {
-                self.set_node_absent(*node, *absent)
-            }
+            &ControlEvent::NodeAbsenceChanged { node, absent } => self.set_absent(node, absent),
             ControlEvent::SiteRttsRecorded { site, rtt_ms } => {
                 if let Some(site) = control.sites.get_mut(site) {
                     site.rtt_ms.clone_from(rtt_ms);
@@ -503,6 +528,9 @@ impl ControlStateMachine {
         };
         state.sites.entry(site.site.clone()).or_insert(record);
         state.buckets.add_region(&site.site);
+        if id == FIRST_NODE {
+            state.cluster_version = node.machine_version.max(FIRST_VERSION);
+        }
         state.nodes.insert(id, node.clone());
         state.next_node = NodeId(id.0.saturating_add(1));
     }
@@ -590,7 +618,7 @@ impl ControlStateMachine {
         site.state = state;
     }
 
-    fn set_node_absent(&mut self, id: NodeId, absent: bool) {
+    fn set_absent(&mut self, id: NodeId, absent: bool) {
         if let Some(node) = self.state.nodes.get_mut(&id) {
             node.absent = absent;
         }

@@ -150,7 +150,7 @@ fn join(id: &str, name: &str, at: &str) -> ControlCommand {
     ControlCommand::Join(join_of(id, name, at))
 }
 
-fn join_of(id: &str, name: &str, at: &str) -> Join {
+pub(super) fn join_of(id: &str, name: &str, at: &str) -> Join {
     Join {
         credential: crate::command::NodeCredential::default(),
         request_id: request(id),

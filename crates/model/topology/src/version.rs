@@ -1,22 +1,19 @@
-//! Version gating for control commands during rolling upgrades.
+//! Version gating during rolling upgrades.
 //!
-//! Invariant: a command is proposed only if every active node can decode it. A dead node on an old
-//! version does not block its own decommissioning. The state machine versions are defined in the
-//! ACD's `version` module, and the serialized form is in the `codec` crate.
-//!
-//! Only a cell's voters read its log, but every node reads the control log. The control group
-//! therefore has no active version of its own: the state records the version that each node
-//! supports.
+//! Invariant: a state machine version is used only after an operator has finalized the upgrade,
+//! which requires that every active node supports it. Until then, any node can be rolled back. A
+//! dead node on an old version does not block its own decommissioning. The versions are defined in
+//! `types::version`, and the serialized form is in the `codec` crate.
 
 use super::command::ControlCommand;
-use super::state::ControlState;
+use super::state::{ControlState, NodeRecord};
 use types::ids::{MachineVersion, NodeId, NodeName};
-use types::version::{FIRST_VERSION, NO_VERSION};
+use types::version::{FINALIZING_VERSION, FIRST_VERSION, NO_VERSION};
 
 /// A node does not support a command. The command must not be proposed until the node is upgraded,
 /// because the node's replica would halt at that entry.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("node {node} must be upgraded first: its software version does not support this command")]
+#[error("node {node} must be upgraded first: its release is too old for this change")]
 pub struct UpgradeRequired {
     /// The name of the node that needs an upgrade.
     pub node: NodeName,
@@ -28,6 +25,7 @@ impl ControlCommand {
         match self {
             // A node reports its upgrade with this command.
             Self::NodeAddress(_) => NO_VERSION,
+            Self::FinalizeUpgrade(version) => (*version).max(FINALIZING_VERSION),
             Self::Txn(_) => FIRST_VERSION,
             Self::WithTxn(command, _) => command.min_version().max(FIRST_VERSION),
             Self::Bootstrap(_)
@@ -66,21 +64,40 @@ impl ControlCommand {
 }
 
 impl ControlState {
-    /// Checks that every active node can decode `command`.
+    /// Returns the newest version that may be used with a node: the one that it supports, unless
+    /// the upgrade to that version has not been finalized.
+    pub fn usable_version(&self, node: &NodeRecord) -> MachineVersion {
+        node.machine_version.min(self.cluster_version)
+    }
+
+    /// Checks that every active node can decode `command`, even after a rollback, and that a joining
+    /// node can read the cluster's data.
     ///
     /// # Errors
     /// Returns the first node that cannot.
     pub fn check_version(&self, command: &ControlCommand) -> Result<(), UpgradeRequired> {
+        let mut inner = command;
+        while let ControlCommand::WithTxn(command, _) = inner {
+            inner = command;
+        }
+        let supported = |node: &NodeRecord| match inner {
+            ControlCommand::FinalizeUpgrade(_) => node.machine_version,
+            _ => self.usable_version(node),
+        };
         let needs = command.min_version();
         let mut nodes = self.member_nodes();
         let outdated = nodes.find(|(id, node)| {
-            node.machine_version < needs && node.is_active() && !command.decommissions(*id)
+            supported(node) < needs && node.is_active() && !command.decommissions(*id)
         });
-        match outdated {
-            None => Ok(()),
-            Some((_, node)) => Err(UpgradeRequired {
-                node: node.name.clone(),
-            }),
-        }
+        let node = match (outdated, inner) {
+            (Some((_, node)), _) => node.name.clone(),
+            (None, ControlCommand::Join(join))
+                if join.machine_version.max(FIRST_VERSION) < self.cluster_version =>
+            {
+                join.node.clone()
+            }
+            _ => return Ok(()),
+        };
+        Err(UpgradeRequired { node })
     }
 }

@@ -3,10 +3,10 @@
 use super::ControlCommand;
 use super::command::{AnnounceNode, ReplaceSite, TimingProfile};
 use super::state::{ControlState, DecommissionRecord};
-use super::state_test::{ControlFixture, operator, request, site};
+use super::state_test::{ControlFixture, join_of, operator, request, site};
 use super::version::UpgradeRequired;
 use types::ids::{MachineVersion, NodeId, NodeName};
-use types::version::{NEWEST_VERSION, NO_VERSION};
+use types::version::{FIRST_VERSION, NEWEST_VERSION, NO_VERSION};
 
 const FRA: NodeId = NodeId(1);
 const IAD: NodeId = NodeId(3);
@@ -78,4 +78,35 @@ fn outdated_node_can_be_decommissioned_and_then_blocks_nothing() {
         .expect("the node exists")
         .decommissioning = Some(decommissioning);
     assert_eq!(topology.check_version(&other), Ok(()));
+}
+
+#[test]
+fn newer_version_is_usable_only_after_every_node_has_it_and_it_is_finalized() {
+    let finalize = ControlCommand::FinalizeUpgrade(NEWEST_VERSION);
+    let mixed = with_older(IAD, FIRST_VERSION);
+    assert_eq!(mixed.check_version(&finalize), outdated("iad-n1"));
+
+    let mut upgraded = with_older(IAD, NEWEST_VERSION);
+    upgraded.cluster_version = FIRST_VERSION;
+    let mut old_node = join_of("j4", "fra-n2", "fra");
+    old_node.machine_version = FIRST_VERSION;
+    let join = ControlCommand::Join(old_node);
+    assert_eq!(
+        upgraded.usable_version(&upgraded.nodes[&FRA]),
+        FIRST_VERSION
+    );
+    assert_eq!(upgraded.check_version(&join), Ok(()));
+    assert_eq!(upgraded.check_version(&finalize), Ok(()));
+
+    let mut fixture = ControlFixture::with_three_sites();
+    fixture.control = crate::ControlStateMachine::from_state(upgraded);
+    for command in [finalize, ControlCommand::FinalizeUpgrade(FIRST_VERSION)] {
+        fixture.submit(command).expect("is accepted");
+    }
+    let finalized = fixture.control.state();
+    assert_eq!(
+        finalized.usable_version(&finalized.nodes[&FRA]),
+        NEWEST_VERSION
+    );
+    assert_eq!(finalized.check_version(&join), outdated("fra-n2"));
 }

@@ -1,7 +1,8 @@
-//! State machine versions, shared by the ACD and the topology.
+//! State machine versions, shared by the ACD and the topology. Operators know them as data formats.
 //!
-//! To introduce a version, add a constant here, make it [`NEWEST_VERSION`], and return it from
-//! `required_version` for each new cell command and from `min_version` for each new control command.
+//! To introduce a version, add a constant here, make it [`NEWEST_VERSION`], list its release in
+//! [`first_release`], and return it from `required_version` for each new cell command and from
+//! `min_version` for each new control command.
 
 use crate::ids::MachineVersion;
 
@@ -10,5 +11,27 @@ use crate::ids::MachineVersion;
 pub const NO_VERSION: MachineVersion = MachineVersion(0);
 /// The version that every cell starts with.
 pub const FIRST_VERSION: MachineVersion = MachineVersion(1);
+/// The version from which the control group records the version that the cluster uses.
+pub const FINALIZING_VERSION: MachineVersion = MachineVersion(2);
 /// The newest version that this binary supports.
-pub const NEWEST_VERSION: MachineVersion = FIRST_VERSION;
+pub const NEWEST_VERSION: MachineVersion = FINALIZING_VERSION;
+
+/// Returns the oldest release that supports a version, or `None` if this binary does not know it.
+pub fn first_release(version: MachineVersion) -> Option<&'static str> {
+    match version {
+        FIRST_VERSION => Some("0.1.0"),
+        FINALIZING_VERSION => Some("0.2.0"),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_supported_version_has_a_release() {
+        let mut supported = (FIRST_VERSION.0..=NEWEST_VERSION.0).map(MachineVersion);
+        assert!(supported.all(|version| first_release(version).is_some()));
+    }
+}

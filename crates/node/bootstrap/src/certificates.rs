@@ -38,19 +38,31 @@ pub async fn api_certificate(
     authority.issue_server(hosts, env.clock.now_ms(), days)
 }
 
+/// Generates a CA that has `name` in its certificate.
+pub(crate) fn generate_authority(env: &Env, name: &str) -> io::Result<Authority> {
+    let now_ms = env.clock.now_ms();
+    match env.network.is_in_process() {
+        true => Authority::deterministic(name, now_ms, &env.random),
+        false => Authority::generate(name, now_ms),
+    }
+}
+
+/// Generates the cluster key and the CA of a new cluster.
+pub(crate) fn generate_keys(env: &Env, name: &str) -> io::Result<(Keyring, Authority)> {
+    Ok((
+        Keyring::generate(&env.random),
+        generate_authority(env, name)?,
+    ))
+}
+
 /// Stores a new CA, and pins only this node. `next_id` is the next node ID to be assigned.
 pub(crate) async fn found_cluster(
     env: &Env,
     dir: &Path,
-    (cluster_id, keyring): (&str, &Keyring),
+    (authority, keyring): (&Authority, &Keyring),
     (node_id, next_id): (u64, u64),
 ) -> io::Result<()> {
-    let now_ms = env.clock.now_ms();
-    let authority = match env.network.is_in_process() {
-        true => Authority::deterministic(cluster_id, now_ms, &env.random)?,
-        false => Authority::generate(cluster_id, now_ms)?,
-    };
-    save_authority(env, dir, keyring, &authority).await?;
+    save_authority(env, dir, keyring, authority).await?;
     let members = [(node_id, load_node_key(env, dir).await?.public())].into();
     save_pins(env, dir, &Pins { next_id, members }).await
 }

@@ -12,6 +12,18 @@ use raft::IdentityConflict;
 /// An error from bootstrapping a cluster, joining one or starting a node.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
+    /// The cluster has finalized an upgrade to a newer release than this binary's.
+    #[error(
+        "the data in {dir} needs Antiphon {needed} or later, but this is {}; install a newer \
+         release, because a finalized upgrade cannot be rolled back",
+        control_state::VERSION
+    )]
+    ReleaseTooOld {
+        /// The path of the data directory.
+        dir: String,
+        /// The oldest release that can read the data.
+        needed: String,
+    },
     /// The node configuration is invalid.
     #[error("invalid node configuration: {}", list(.0))]
     Config(Vec<ConfigProblem>),

@@ -3,7 +3,8 @@
 //! [`init`] bootstraps a new cluster, [`join`] adds a node to an existing one, and [`replace`]
 //! rejoins under a new ID after the node's data was corrupted. [`recover`] works offline, and
 //! rebuilds a cluster that has permanently lost its quorum. [`NodeError`] describes why a node
-//! cannot start.
+//! cannot start. [`restore`] builds a new cluster from a backup, and [`secret`] lets nodes form a
+//! cluster without an operator.
 //! [`certificates`], [`token`] and [`NodeKeys`] manage the keys that make a node a member.
 //!
 //! A cluster is bootstrapped exactly once. The bootstrap node applies the initial routing
@@ -12,12 +13,15 @@
 
 pub mod certificates;
 pub mod cluster_key;
+pub mod data_format;
 mod error;
 pub mod join;
 mod node_keys;
 pub mod probe;
 pub mod recover;
 pub mod replace;
+pub mod restore;
+pub mod secret;
 pub mod token;
 
 pub use error::NodeError;
@@ -45,6 +49,9 @@ pub struct InitOptions {
     /// If true, all sites share one cell, so each queue has a single global order. Otherwise each
     /// site gets its own cell, which operates independently. Cannot be changed later.
     pub one_cell: bool,
+    /// If true, the first node serves alone, without redundancy, until three sites have joined. The
+    /// default profile is then `global`, so that the other sites can be anywhere.
+    pub single_node: bool,
 }
 
 /// Bootstraps a new cluster in an empty data directory. Call `run` afterward to start its first
@@ -57,6 +64,16 @@ pub async fn init(
     config: &Config,
     env: &Env,
     options: InitOptions,
+) -> Result<NodeIdentity, NodeError> {
+    init_with_keys(config, env, options, None).await
+}
+
+/// Like [`init`], but takes the cluster key and the CA from `keys` instead of generating them.
+async fn init_with_keys(
+    config: &Config,
+    env: &Env,
+    options: InitOptions,
+    keys: Option<(Keyring, tls::Authority)>,
 ) -> Result<NodeIdentity, NodeError> {
     let mut problems = config.problems();
     let configured = TimingProfile::from_name(&config.cluster.profile);
@@ -86,6 +103,7 @@ pub async fn init(
         cluster_name: config.cluster.name.clone(),
         routing_config,
         one_cell: options.one_cell,
+        single_node: options.single_node,
     };
     spec.store(env, data.path())
         .await
@@ -102,16 +120,17 @@ pub async fn init(
         profile: options
             .profile
             .or(configured)
+            .or(options.single_node.then_some(TimingProfile::Global))
             .unwrap_or(TimingProfile::Lan)
             .to_string(),
     };
-    let keyring = Keyring::generate(&env.random);
+    let (keyring, authority) = match keys {
+        Some(keys) => keys,
+        None => certificates::generate_keys(env, &identity.cluster_id)?,
+    };
     cluster_key::save(env, data.path(), &keyring).await?;
-    let (cluster, ids) = (
-        (&*identity.cluster_id, &keyring),
-        (FIRST_NODE.0, FIRST_NODE.0 + 1),
-    );
-    certificates::found_cluster(env, data.path(), cluster, ids).await?;
+    let ids = (FIRST_NODE.0, FIRST_NODE.0 + 1);
+    certificates::found_cluster(env, data.path(), (&authority, &keyring), ids).await?;
     data.claim(identity.clone()).await?;
     Ok(identity)
 }

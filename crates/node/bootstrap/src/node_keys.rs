@@ -24,7 +24,7 @@ use topology::ControlState;
 
 use crate::certificates::{self, Credentials};
 use crate::cluster_key;
-use crate::token::JoinTokens;
+use crate::token::{self, JoinTokens};
 
 /// The interval at which a running node reissues its certificate.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(3_600);
@@ -93,6 +93,7 @@ impl NodeKeys {
     ) -> Result<(), Refusal> {
         let (token, now_ms) = (std::mem::take(&mut request.token), self.env.clock.now_ms());
         request.token_id = match self.join_tokens().verify(&token, &request.site, now_ms) {
+            Ok(token::REUSABLE_ID) => token::new_id(&self.env.random),
             Ok(id) => id,
             Err(_) if state.has_member_key(&request.site, &request.public_key) => 0,
             Err(error) => {

@@ -150,7 +150,8 @@ async fn rewrite_groups(
     let identity = data.replace_cluster_id(&env.random.uuid()).await?;
     // The old nodes hold the old CA's key.
     let ids = (verified.node.0, verified.state.next_node.0);
-    certificates::found_cluster(env, &dir, (&identity.cluster_id, &keyring), ids).await?;
+    let authority = certificates::generate_authority(env, &identity.cluster_id)?;
+    certificates::found_cluster(env, &dir, (&authority, &keyring), ids).await?;
     let force = ForceNewCluster {
         cluster: ClusterId::new(&identity.cluster_id).map_err(std::io::Error::other)?,
         node: verified.node,

@@ -44,7 +44,7 @@ const DAMAGED_DIR_PREFIX: &str = "damaged-";
 /// stored during an outage) stays because they still have to be delivered.
 const MOVED_FOLDERS: [&str; 3] = ["log", "snapshots", "journal"];
 /// The separator between the configured node name and the former node ID in a replacement's name.
-const REPLACEMENT_SEPARATOR: &str = "-r";
+pub(crate) const REPLACEMENT_SEPARATOR: &str = "-r";
 /// Timeout for one node removal request.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay between node removal attempts.

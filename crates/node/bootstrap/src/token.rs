@@ -2,7 +2,7 @@
 //!
 //! A token also holds the fingerprint of the cluster's CA, by which the joining node recognizes the
 //! cluster. Issuing a token writes nothing. The control state records its ID with the node that
-//! used it, so it works only once.
+//! used it, so it works only once. The tokens of a bootstrap secret are the exception.
 //!
 //! ```text
 //! "antjoin1_" base64url(CA fingerprint, ID, expiry, site, HMAC-SHA-256 of all that)
@@ -24,6 +24,14 @@ use crate::certificates::load_authority;
 const PREFIX: &str = "antjoin1_";
 /// Maximum length of a token in bytes.
 const TOKEN_BYTES_MAX: usize = 512;
+
+/// The ID of every reusable token. Each join with such a token is recorded under a new ID.
+pub(crate) const REUSABLE_ID: u64 = u64::MAX;
+
+/// Returns a random token ID. The ID 0 stands for a join without a token.
+pub(crate) fn new_id(random: &Random) -> u64 {
+    random.next_u64().clamp(1, REUSABLE_ID - 1)
+}
 
 /// The reason why a join token is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -101,9 +109,18 @@ impl JoinTokens {
 
     /// Creates a token with which one node can join at `site` until `expires_wall_ms`.
     pub fn issue(&self, site: &str, expires_wall_ms: u64, random: &Random) -> String {
+        self.encode(site, expires_wall_ms, new_id(random))
+    }
+
+    /// Creates a token with which any number of nodes can join at `site` until the cluster key is
+    /// rotated.
+    pub(crate) fn issue_reusable(&self, site: &str) -> String {
+        self.encode(site, u64::MAX, REUSABLE_ID)
+    }
+
+    fn encode(&self, site: &str, expires_wall_ms: u64, id: u64) -> String {
         let mut bytes = self.authority.to_vec();
-        // The ID 0 stands for a join without a token.
-        bytes.extend(random.next_u64().max(1).to_be_bytes());
+        bytes.extend(id.to_be_bytes());
         bytes.extend(expires_wall_ms.to_be_bytes());
         bytes.extend(site.as_bytes());
         let signature = hmac::sign(&self.key(), &bytes);

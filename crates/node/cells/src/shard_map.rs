@@ -207,7 +207,7 @@ impl CellRegistry for ControlRegistry {
         state
             .nodes
             .get(&NodeId(node))
-            .map(|node| node.machine_version)
+            .map(|node| state.usable_version(node))
     }
 
     fn buckets(&self, cell: CellId) -> Option<OwnedBuckets> {

@@ -22,6 +22,9 @@ pub struct BootstrapSpec {
     /// True if all sites share one cell.
     #[serde(default)]
     pub one_cell: bool,
+    /// True if the first node creates a cell without waiting for other sites.
+    #[serde(default)]
+    pub single_node: bool,
     /// The public key of the first node.
     pub public_key: [u8; 32],
 }

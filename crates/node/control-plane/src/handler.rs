@@ -67,6 +67,7 @@ pub static HANDLERS: LazyLock<Handlers<ControlHandler>> = LazyLock::new(|| {
         declare_configuration,
         declare_membership,
         super::record_calls::declare,
+        super::upgrade::declare,
     ])
 });
 

@@ -24,6 +24,7 @@ mod remove;
 mod replace;
 pub mod sites;
 mod step;
+mod upgrade;
 pub mod watcher;
 
 #[cfg(test)]

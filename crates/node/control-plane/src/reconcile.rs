@@ -211,6 +211,7 @@ impl Reconciler {
             in_backoff: self.memo.backoff_until.keys().copied().collect(),
             lagging: lagging_learners(&status).collect(),
             bootstrapping: self.bootstrap.is_some(),
+            starts_alone: self.bootstrap.as_ref().is_some_and(|spec| spec.single_node),
             ready_cells: self.cells_ready_to_run().await,
             cell_voters: self.cell_voters().await,
             released_agents: self.release_agents().await,

@@ -30,6 +30,8 @@ pub(crate) struct ControlObservation {
     /// True if this node bootstrapped the cluster and has not yet applied the initial routing
     /// configuration.
     pub(crate) bootstrapping: bool,
+    /// True if this node is bootstrapping a cluster that serves before other sites have joined.
+    pub(crate) starts_alone: bool,
     /// Cells whose leader has replicated to every member.
     pub(crate) ready_cells: BTreeSet<CellId>,
     /// The current voters of each cell that has a pending membership change.
@@ -99,6 +101,7 @@ pub(crate) fn next(state: &ControlState, observed: &ControlObservation) -> Optio
     next_learner_change(state, observed)
         .or_else(|| voters(state, observed))
         .or_else(|| cell(state, observed))
+        .or_else(|| single_node_cell(state, observed))
         .or_else(|| mark_cell_running(state, observed))
         .or_else(|| record_placement(state, observed))
         .or_else(|| removable_node(state, observed))
@@ -176,6 +179,22 @@ fn cell(state: &ControlState, observed: &ControlObservation) -> Option<Reconcile
         members,
         home,
     }))
+}
+
+/// Creates the cell of a single-node cluster. Its one voter becomes three once there are three
+/// sites, like that of a recovered cluster.
+fn single_node_cell(
+    state: &ControlState,
+    observed: &ControlObservation,
+) -> Option<ReconcileAction> {
+    let (id, node) = state.member_nodes().next()?;
+    (observed.starts_alone && state.cells.is_empty()).then(|| {
+        ReconcileAction::CreateCell(NewCell {
+            name: state.next_cell.name(),
+            home: node.site.clone(),
+            members: BTreeMap::from([(node.site.clone(), id)]),
+        })
+    })
 }
 
 fn mark_cell_running(

@@ -52,9 +52,9 @@ pub(super) fn diagnose(status: &mut GetStatusResponse) {
              removed"
         )
     }));
-    let formed = status.groups.len() > 1;
+    let (formed, is_alone) = (status.groups.len() > 1, status.nodes.len() == 1);
     for (group, survived) in status.groups.iter().zip(&survived) {
-        problems.extend(group_problem(group, *survived, formed));
+        problems.extend(group_problem(group, *survived, (formed, is_alone)));
         problems.extend(super::replica_reports::problems(group, &status.nodes));
         problems.extend(archive_backlog_problem(group));
     }
@@ -205,14 +205,18 @@ fn site_count_problem(nodes: &[NodeView]) -> Option<String> {
         2 => format!(
             "the cluster has only two sites ({names}) and cannot survive the loss of either; add a third site"
         ),
-        count => format!(
-            "the cluster has only {count} site ({names}) and needs at least three; add nodes at \
-             two more sites"
+        _ => format!(
+            "the cluster has only one site ({names}) and no redundancy; to survive a failure, add \
+             nodes at two more sites"
         ),
     })
 }
 
-fn group_problem(group: &GroupView, tolerance: FaultTolerance, formed: bool) -> Option<String> {
+fn group_problem(
+    group: &GroupView,
+    tolerance: FaultTolerance,
+    (formed, is_single_node): (bool, bool),
+) -> Option<String> {
     let name = &group.group;
     if let Some((index, stopped)) = majority_halt(group) {
         return Some(format!(
@@ -227,7 +231,8 @@ fn group_problem(group: &GroupView, tolerance: FaultTolerance, formed: bool) -> 
     if group.leader.is_empty() {
         return Some(format!("group {name} currently has no leader"));
     }
-    if formed && tolerance.sites == 0 {
+    // The cluster's own problem already says that a single node has no redundancy.
+    if formed && tolerance.sites == 0 && !is_single_node {
         return Some(format!(
             "group {name} would lose its quorum if one more site failed"
         ));

@@ -47,8 +47,8 @@ pub trait FaultAttribution: Send + Sync + 'static {
 
 /// The control group's information about a cell, which the leader copies into the cell's log.
 pub trait CellRegistry: Send + Sync + 'static {
-    /// Returns the newest state machine version that a node's binary supports, or `None` if the
-    /// node is unknown.
+    /// Returns the newest state machine version that a node's binary supports and that an
+    /// operator has finalized, or `None` if the node is unknown.
     fn machine_version(&self, node: u64) -> Option<MachineVersion>;
     /// Returns the customer hash buckets (the partitions that decide which cell serves a customer)
     /// that the control group assigns to a cell, or `None` if its shard map has no cells.

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use config::AttachmentsConfig;
-use object_store::aws::{AmazonS3, AmazonS3Builder};
-use object_store::client::{HttpClient, HttpConnector};
+use object_store::ObjectStoreExt as _;
+use object_store::aws::AmazonS3;
 use object_store::path::Path;
-use object_store::{ClientOptions, ObjectStoreExt as _, RetryConfig};
+use outbound::s3;
 use parking_lot::Mutex;
 use proto_api::v1::Refusal;
 use service_kit::ServiceContext;
@@ -28,16 +28,6 @@ pub(crate) struct Bucket {
     config: AttachmentsConfig,
     /// The client, and the secret that it was built with.
     client: Mutex<Option<(Vec<u8>, Arc<AmazonS3>)>>,
-}
-
-/// Makes `object_store` use the node's TLS configuration.
-#[derive(Debug)]
-struct Connector(reqwest::Client);
-
-impl HttpConnector for Connector {
-    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(self.0.clone()))
-    }
 }
 
 /// Logs the cause, which clients must not see.
@@ -85,14 +75,8 @@ impl Bucket {
         }
     }
 
-    /// Returns the bucket's name and the prefix of the objects.
-    fn location(&self) -> (&str, &str) {
-        let location = self.config.bucket.trim_start_matches("s3://");
-        location.split_once('/').unwrap_or((location, ""))
-    }
-
     fn path(&self, blob: &str) -> Path {
-        Path::from(format!("{}/{blob}", self.location().1))
+        Path::from(format!("{}/{blob}", s3::split_url(&self.config.bucket).1))
     }
 
     /// Returns the client. It is built on first use and after the secret has changed.
@@ -107,25 +91,17 @@ impl Bucket {
         if let Some((_, client)) = cached.filter(|(used, _)| *used == secret) {
             return Ok(client);
         }
-        let ca_file = ("attachments.ca_file", config.ca_file.as_str());
-        let http = outbound::http::client(&self.context.env, ca_file).await;
-        let http = http.map_err(failed)?.timeout(REQUEST_TIMEOUT).build();
-        let mut builder = AmazonS3Builder::new()
-            .with_http_connector(Connector(http.map_err(failed)?))
-            .with_bucket_name(self.location().0)
-            .with_region(&config.region)
-            .with_access_key_id(&config.access_key_id)
-            .with_secret_access_key(String::from_utf8_lossy(&secret))
-            .with_disable_bulk_delete(true)
-            .with_retry(RetryConfig {
-                max_retries: 2,
-                retry_timeout: RETRY_TIMEOUT,
-                ..RetryConfig::default()
-            });
-        if !config.endpoint.is_empty() {
-            builder = builder.with_endpoint(&config.endpoint);
-        }
-        let client = Arc::new(builder.build().map_err(failed)?);
+        let options = s3::BucketOptions {
+            bucket: s3::split_url(&config.bucket).0,
+            endpoint: &config.endpoint,
+            region: &config.region,
+            credentials: (&config.access_key_id, &String::from_utf8_lossy(&secret)),
+            ca_file: ("attachments.ca_file", &config.ca_file),
+            request_timeout: REQUEST_TIMEOUT,
+            retries: (2, RETRY_TIMEOUT),
+        };
+        let client = s3::client(&self.context.env, options).await;
+        let client = Arc::new(client.map_err(failed)?);
         *self.client.lock() = Some((secret, client.clone()));
         Ok(client)
     }

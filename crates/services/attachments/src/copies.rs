@@ -116,22 +116,29 @@ impl Attachments {
     /// Returns a file's verified content, from the bucket or from the nearest holder.
     pub(crate) async fn fetch(&self, file: &File) -> Result<Bytes, Refusal> {
         let env = &self.context.env;
-        if file.in_bucket {
-            let bytes = self.bucket.get(&file.blob, file.size_bytes).await?;
+        // After a restore, the files are on one node until a sweep has corrected their records.
+        if let Ok(bytes) = self.local.read(&file.blob, &file.sha256).await {
+            return Ok(bytes);
+        }
+        let mut failure = unavailable("no copy of the file is reachable");
+        if file.in_bucket
+            && let Ok(bytes) = (self.bucket.get(&file.blob, file.size_bytes).await)
+                .map_err(|refused| failure = refused)
+        {
             if content_hash(env, &bytes).await == file.sha256 {
                 return Ok(bytes);
             }
             tracing::warn!(blob = file.blob, "an attachment in the bucket is damaged");
         }
-        let own = &self.context.node_name;
-        if file.holders.contains(own)
-            && let Ok(bytes) = self.local.read(&file.blob, &file.sha256).await
-        {
-            return Ok(bytes);
-        }
+        let is_holder = |node: &ClusterNode| file.holders.contains(&node.name);
         let mut nodes = self.context.cluster.nodes();
-        nodes.retain(|node| node.name != *own && file.holders.contains(&node.name));
-        nodes.sort_by_key(|node| (!node.is_reachable, node.site != self.context.site));
+        nodes.retain(|node| {
+            node.name != self.context.node_name && (is_holder(node) || node.is_reachable)
+        });
+        nodes.sort_by_key(|node| {
+            let is_remote = node.site != self.context.site;
+            (!node.is_reachable, !is_holder(node), is_remote)
+        });
         for node in nodes {
             if let Some(bytes) = self.receive(&node.name, file).await
                 && content_hash(env, &bytes).await == file.sha256
@@ -139,7 +146,7 @@ impl Attachments {
                 return Ok(bytes);
             }
         }
-        Err(unavailable("no copy of the file is reachable"))
+        Err(failure)
     }
 
     async fn receive(&self, node: &str, file: &File) -> Option<Bytes> {

@@ -7,11 +7,13 @@
 //! | `content` | Type detection and file names. |
 //! | `model`, `files` | The records in the owner's cell, and storing, reading and erasing files. |
 //! | `copies`, `local`, `bucket` | The bytes: on other nodes, on this node and in S3. |
+//! | `backup` | The files that a backup copies. |
 //! | `timers`, `sweep` | Retention, deletion of leftover bytes, and repair of lost copies. |
 //!
 //! Invariant: a file's record is committed before its bytes are written, and the name of the bytes
 //! is never reused. Bytes without a record can therefore be deleted at any time.
 
+mod backup;
 mod bucket;
 mod content;
 mod copies;
@@ -30,7 +32,7 @@ mod timers;
 use std::sync::Arc;
 
 use requests::methods::Handlers;
-use service_kit::{Files, PeerHandler, PersonalData, Registry, ServiceContext};
+use service_kit::{Files, PeerHandler, PersonalData, Registry, ServiceContext, StoredFiles};
 
 /// The service's public API.
 #[allow(missing_docs, clippy::all, reason = "generated code")]
@@ -74,6 +76,9 @@ fn start(context: &ServiceContext, registry: &mut Registry) -> Arc<Attachments> 
     });
     let links = &context.links;
     links.files.set(&(service.clone() as Arc<dyn Files>));
+    links
+        .stored_files
+        .set(&(service.clone() as Arc<dyn StoredFiles>));
     let personal_data: Arc<dyn PersonalData> = service.clone();
     (links.personal_data.lock()).push(Arc::downgrade(&personal_data));
     let peer_handler: Arc<dyn PeerHandler> = service.clone();

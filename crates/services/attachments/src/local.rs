@@ -19,6 +19,8 @@ use crate::MIB;
 use crate::model::{content_hash, parse_blob};
 use crate::stored::{ReadChunk, WriteChunk};
 
+/// The name of the directory.
+pub(crate) const DIRECTORY: &str = "attachments";
 /// The size of the parts in which files are copied between nodes.
 pub(crate) const CHUNK_BYTES: usize = 512 * 1024;
 /// The age at which an unfinished transfer is deleted.
@@ -84,7 +86,7 @@ impl LocalFiles {
         let segments_mib = RESERVED_SEGMENTS * u64::from(config.limits.log_segment_mib);
         Self {
             env: context.env.clone(),
-            dir: context.data_dir.join("attachments"),
+            dir: context.data_dir.join(DIRECTORY),
             quota_bytes: u64::from(config.attachments.local_quota_mib) * MIB,
             reserved_bytes: (segments_mib + RESERVED_MIB) * MIB,
             listing: OnceCell::new(),

@@ -139,6 +139,8 @@ impl Attachments {
                 .replicate(&file, &residency, (&bytes, false), &kept)
                 .await?;
         }
+        // Only a restore puts a bucket's file on a disk. The old cluster may still need that object.
+        file.in_bucket = false;
         let mut writes = Transaction::default();
         writes.update(found, &file).use_reserve();
         self.context.store.commit(cell, writes).await.map(drop)

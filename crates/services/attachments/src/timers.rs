@@ -109,6 +109,10 @@ impl Timer for Removals {
         Removal::KIND
     }
 
+    fn is_outbound(&self) -> bool {
+        true
+    }
+
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
         let (due, service) = (Stored::<Removal>::decode(due)?, &self.0);
         let mut removal = due.value.clone();

@@ -45,6 +45,10 @@ impl Timer for OutboxTimer {
         Wake::KIND
     }
 
+    fn is_outbound(&self) -> bool {
+        true
+    }
+
     fn admits(&self, due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
         // The index key names the account.
         running

@@ -56,6 +56,9 @@ impl Service {
         action: Action,
         attempt: u32,
     ) -> Result<Vec<u8>, ProviderError> {
+        if self.context.store.is_outbound_paused() {
+            return Err(unavailable("channels are paused after a restore"));
+        }
         let mut sites = self.sites(account);
         let is_down = |site: &crate::health::Site| site.state.health() == ChannelHealth::Down;
         if !sites.iter().all(is_down) {

@@ -55,6 +55,10 @@ pub(crate) async fn supervise(service: Arc<Service>) {
 }
 
 async fn run_account(service: Arc<Service>, account: Stored<Account>) {
+    // A poll would take messages away from the cluster that a restored one was copied from.
+    while service.context.store.is_outbound_paused() {
+        sleep(SUPERVISE_INTERVAL).await;
+    }
     let name = &account.value.name;
     let while_enabled = async {
         if !account.value.disabled {

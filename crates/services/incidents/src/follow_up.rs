@@ -180,6 +180,10 @@ impl Timer for SendTimer {
         Affected::KIND
     }
 
+    fn is_outbound(&self) -> bool {
+        true
+    }
+
     fn admits(&self, _due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
         running.count() < CONCURRENT_SENDS_MAX
     }

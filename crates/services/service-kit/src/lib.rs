@@ -12,6 +12,7 @@ mod api;
 mod directory;
 mod entity;
 mod links;
+mod pause;
 mod peers;
 mod runner;
 #[cfg(test)]
@@ -40,8 +41,9 @@ pub use directory::{ClusterNode, ClusterView, StaffDirectory, StaffUser, agent_p
 pub use entity::{Entity, Page, Snapshot, Stored};
 pub use links::{
     Address, ChannelInfo, Channels, CustomerProfile, Customers, DataSubject, Files, Incidents,
-    Link, Links, PersonalData, VisitorTokens,
+    Link, Links, PersonalData, StoredFile, StoredFiles, VisitorTokens,
 };
+pub use pause::OutboundPause;
 pub use peers::{PEER_PAYLOAD_BYTES_MAX, PeerHandler, PeerHandlers, Peers};
 pub use records::{Event, FeedEvent, Order, Scan};
 pub use requests::CONTROL_GROUP;

@@ -11,6 +11,8 @@ use requests::errors::not_leader;
 pub struct Links {
     /// Provided by `attachments`.
     pub files: Link<dyn Files>,
+    /// Provided by `attachments`.
+    pub stored_files: Link<dyn StoredFiles>,
     /// Provided by `channels`.
     pub channels: Link<dyn Channels>,
     /// Provided by `customers`.
@@ -86,6 +88,26 @@ pub trait Files: Send + Sync {
 
     /// Returns a signed absolute URL of a file, which works for `ttl_ms`.
     fn url(&self, owner: &Address, id: &str, ttl_ms: u64) -> Result<String, Refusal>;
+}
+
+/// A file whose record is in a cell, and whose bytes are not.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoredFile {
+    /// The ID of the file's record.
+    pub id: String,
+    /// Where a restore puts the bytes, relative to the data directory. A path is never reused for
+    /// other bytes.
+    pub path: String,
+}
+
+/// Gives backups access to the files of a cell.
+#[async_trait::async_trait]
+pub trait StoredFiles: Send + Sync {
+    /// Returns the files that a cell's records describe.
+    fn list(&self, records: &crate::Snapshot) -> Result<Vec<StoredFile>, Refusal>;
+
+    /// Returns a file's verified bytes, or `None` if it has been deleted.
+    async fn read(&self, cell: u32, id: &str) -> Result<Option<Bytes>, Refusal>;
 }
 
 /// A channel account that has an adapter, as customers know it.

@@ -71,6 +71,12 @@ pub trait Timer: Send + Sync + 'static {
     /// Returns the record kind.
     fn kind(&self) -> &'static str;
 
+    /// Returns true if the timer changes something outside the cluster, such as by sending a
+    /// message. It then waits during an [`OutboundPause`](crate::OutboundPause).
+    fn is_outbound(&self) -> bool {
+        false
+    }
+
     /// Returns false to leave a due record for later, for example because its destination is busy.
     /// `running` are the records whose timers are running in this group.
     fn admits(&self, _due: &Record, _running: &mut dyn Iterator<Item = &Record>) -> bool {
@@ -307,6 +313,10 @@ impl Runner {
     }
 
     async fn run_timer(&self, group: u32, replica: &dyn RecordReplica, timer: &dyn Timer) {
+        // Only a restore creates the pause, so it cannot begin later.
+        while timer.is_outbound() && self.context.store.is_outbound_paused() {
+            sleep(UPKEEP_INTERVAL).await;
+        }
         let log = &platform::Throttle::default();
         let (mut firing, mut running) =
             (FuturesUnordered::new(), BTreeMap::<Key, Arc<Record>>::new());

@@ -66,6 +66,10 @@ impl Timer for DeliveryTimer {
         Delivery::KIND
     }
 
+    fn is_outbound(&self) -> bool {
+        true
+    }
+
     fn admits(&self, due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
         // The only index key of a pending delivery identifies its endpoint.
         let (mut total, mut same) = (0, 0);

@@ -13,7 +13,12 @@ use crate::dev_cluster::status_until;
 use crate::sites::site_state;
 
 /// Sends a request that must succeed, and returns the response's body.
-async fn transfer(env: &Env, address: &str, (method, path): (&str, &str), body: Bytes) -> Bytes {
+pub(crate) async fn transfer(
+    env: &Env,
+    address: &str,
+    (method, path): (&str, &str),
+    body: Bytes,
+) -> Bytes {
     let connection = TokioIo::new(env.network.dial(address).await.unwrap());
     let handshake = hyper::client::conn::http1::handshake(connection);
     let (mut sender, driving) = handshake.await.unwrap();

@@ -23,7 +23,7 @@ const MAIL: &str = "mail-us";
 const AGENT: &str = "grace-miller";
 
 /// Polls until `check` returns a value.
-async fn until<T>(what: &str, check: impl AsyncFn() -> Option<T>) -> T {
+pub(crate) async fn until<T>(what: &str, check: impl AsyncFn() -> Option<T>) -> T {
     let polling = async {
         loop {
             if let Some(found) = check().await {

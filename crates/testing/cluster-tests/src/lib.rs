@@ -16,6 +16,7 @@ mod archive_repair;
 mod archiving;
 mod attached_files;
 mod audit_log;
+mod backups;
 mod callback_requests;
 mod channel_failover;
 mod control_lost;

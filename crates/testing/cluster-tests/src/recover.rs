@@ -20,7 +20,7 @@ use crate::late_site::{
     cell_of, four_site_config, join_site, open, open_in_other_cell, sign_in_rosa,
 };
 
-fn options() -> DevOptions {
+pub(super) fn options() -> DevOptions {
     DevOptions {
         port: 0,
         data: Some(PathBuf::from("/cluster")),
@@ -60,7 +60,7 @@ pub(super) async fn start_and_wait_ready(env: &Env, config: Config) -> Result<No
 }
 
 /// Returns true if the cluster is healthy and every group has a voter at each site.
-fn is_fully_replicated(status: &GetStatusResponse) -> bool {
+pub(super) fn is_fully_replicated(status: &GetStatusResponse) -> bool {
     let sites: BTreeSet<&str> = SITES.iter().map(|(site, _)| *site).collect();
     let votes = |group: &proto_api::v1::GroupView| {
         let voters = group.members.iter().filter(|member| member.voter);

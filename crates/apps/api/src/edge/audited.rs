@@ -34,6 +34,7 @@ const TARGET_FIELDS: &[&str] = &[
     "customer_id",
     "merged_customer_id",
     "incident_id",
+    "backup_id",
     "name",
     "id",
     "webhook_id",

@@ -100,6 +100,16 @@ async fn run(
     result
 }
 
+/// Returns the directory for the sample backups, which is in memory if the cluster's data is.
+fn backup_dir(args: &DevArgs) -> std::path::PathBuf {
+    let data = args
+        .data
+        .as_ref()
+        .and_then(|dir| std::path::absolute(dir).ok());
+    data.unwrap_or_else(|| server::dev::MEMORY_ROOT.into())
+        .join("backups")
+}
+
 /// Waits until the cluster runs, and stores the sample users and the demo's data. Failures are only
 /// reported, because the cluster is useful without that data.
 async fn prepare(args: &DevArgs, dev: &DevCluster) {
@@ -108,7 +118,7 @@ async fn prepare(args: &DevArgs, dev: &DevCluster) {
         Err(error) => eprintln!("warning: cannot create the sample users and data: {error}"),
         Ok(_) if args.no_demo => {}
         Ok(admin) => {
-            for error in demo::prepare(&admin).await {
+            for error in demo::prepare(&admin, &backup_dir(args)).await {
                 eprintln!("warning: {error:#}");
             }
         }

@@ -18,6 +18,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::local::node_failure;
 use crate::local::settings::{self, ConfigLayers};
+use crate::local::systemd;
 use crate::permissions::restrict_data_dir;
 
 /// How long to wait for remaining tasks after a node shuts down.
@@ -112,15 +113,21 @@ async fn serve(
     }
     on_started();
     print_ready(&node);
+    let mut supervision = std::pin::pin!(systemd::supervise(&node, &env));
     let failure = loop {
         tokio::select! {
             biased;
+            () = &mut supervision => break None,
             () = signals.next() => break None,
             error = node.failure() => break Some(error),
             // The reload logs its own result, and there is no caller to return it to.
             _ = hangup.recv() => drop(node.reload("SIGHUP")),
         }
     };
+    // After a failure, the process may start the node again.
+    if failure.is_none() {
+        systemd::notify(&[sd_notify::NotifyState::Stopping]);
+    }
     signals.exit_on_next(&env.edge);
     node.shutdown().await;
     Ok(failure)

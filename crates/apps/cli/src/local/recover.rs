@@ -19,6 +19,7 @@ pub fn recover(args: &RecoverArgs) -> Result<Exit, CliError> {
     let config = &layered.config;
     let production = server::production(Threads::default())?;
     let env = production.env();
+    super::check_data_format(&production, config.node.data_dir.as_ref())?;
     let recorded = production.block_on(server::check_recorded_conflict(config, &env));
     if let Err(NodeError::RolledBack { dir }) = recorded {
         eprintln!(

@@ -157,14 +157,15 @@ pub fn invalid(message: &str) -> CliError {
         .with_exit(Exit::Error)
 }
 
+/// Returns the environment variables for Antiphon and for S3.
 #[allow(
     clippy::disallowed_methods,
     reason = "the CLI may read environment variables"
 )]
-fn environment() -> Vec<(String, String)> {
+pub fn environment() -> Vec<(String, String)> {
     std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
-        .filter(|(name, _)| name.starts_with("ANTIPHON_"))
+        .filter(|(name, _)| name.starts_with("ANTIPHON_") || name.starts_with("AWS_"))
         .collect()
 }
 

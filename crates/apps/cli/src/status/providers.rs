@@ -11,7 +11,8 @@ use cli_core::table::pluralize;
 use cli_core::terminal::Terminal;
 use cli_services::channel;
 
-const TIMEOUT: Duration = Duration::from_secs(1);
+/// How long `status` waits for details that it can do without.
+pub const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns the accounts that have an adapter, or none if the caller or the node cannot list them.
 pub async fn fetch(conn: &CliConnection) -> ListChannelsResponse {

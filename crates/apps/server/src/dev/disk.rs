@@ -8,7 +8,7 @@ use platform::memory::MemoryDisk;
 use platform::{Disk, DiskFile, DiskLock, OpenFileOptions};
 
 /// The directory under which files are kept in memory.
-pub(super) const MEMORY_ROOT: &str = "/memory";
+pub const MEMORY_ROOT: &str = "/memory";
 
 /// Keeps the files under [`MEMORY_ROOT`] in memory. All other paths refer to the host's disk, so
 /// that the node can read the operator's files, such as CA certificates.

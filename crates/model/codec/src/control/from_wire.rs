@@ -20,6 +20,7 @@ use types::ids::{CellId, CellTime, MachineVersion, NodeId, RoutingConfigVersion,
 
 use crate::cell::migration::agent_placements;
 use crate::error::CodecError;
+use crate::error::check_machine_version;
 use crate::ids::{name, request_id, required};
 use crate::records::shared_txn;
 
@@ -69,6 +70,9 @@ fn command(stored: &Stored) -> DecodeResult<ControlCommand> {
             by: name(&cmd.by, "by")?,
             version: cmd.version,
         }),
+        Stored::FinalizeUpgrade(version) => {
+            ControlCommand::FinalizeUpgrade(check_machine_version(*version)?)
+        }
         Stored::AbandonCell(cmd) => ControlCommand::GiveUpCell(AbandonCell {
             request_id: request_id(cmd.request_id.as_ref())?,
             by: name(&cmd.by, "by")?,

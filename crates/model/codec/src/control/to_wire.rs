@@ -64,6 +64,7 @@ fn command(command: &ControlCommand) -> Stored {
         ControlCommand::ApplyRoutingConfig(cmd) => {
             Stored::ApplyRoutingConfig(apply_routing_config(cmd))
         }
+        ControlCommand::FinalizeUpgrade(version) => Stored::FinalizeUpgrade(version.0),
         ControlCommand::GiveUpCell(cmd) => Stored::AbandonCell(pb::AbandonCell {
             request_id: Some(request_id_to_wire(&cmd.request_id)),
             by: cmd.by.to_string(),

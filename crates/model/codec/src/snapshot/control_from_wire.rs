@@ -84,6 +84,7 @@ fn head(stored: &pb::ControlHead) -> DecodeResult<ControlState> {
         now: CellTime(stored.now_ms),
         wall_ms: stored.wall_ms,
         cluster,
+        cluster_version: MachineVersion(stored.cluster_version).max(types::version::FIRST_VERSION),
         next_node: NodeId(stored.next_node),
         next_cell: CellId(stored.next_cell),
         ..ControlState::default()

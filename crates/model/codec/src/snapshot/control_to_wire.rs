@@ -138,6 +138,7 @@ fn head(control_state: &ControlState) -> pb::ControlHead {
         first_cell: control_state.buckets.default_cell.map(|cell| cell.0),
         one_cell: cluster.is_some_and(|cluster| cluster.one_cell),
         layout_version: control_state.layouts.last_version,
+        cluster_version: crate::error::required_version_to_wire(control_state.cluster_version),
     }
 }
 

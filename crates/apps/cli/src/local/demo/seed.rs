@@ -4,6 +4,8 @@
 //! The data is written only while the demo's widget has no stored settings, so a restart with
 //! `--data` neither repeats it nor undoes changes to it.
 
+use std::path::Path;
+
 use anyhow::Context as _;
 use client::Client;
 use futures::future::join4;
@@ -112,7 +114,7 @@ const TEAM_MESSAGES: [(&str, &str, &str); 5] = [
 
 /// Makes a cluster ready for the demo page, and returns what failed. `admin` must have the admin
 /// token, and the sample users must exist.
-pub async fn prepare(admin: &Client) -> Vec<anyhow::Error> {
+pub async fn prepare(admin: &Client, backup_dir: &Path) -> Vec<anyhow::Error> {
     if let Err(error) = routing::ensure_applied(admin).await {
         return vec![error.context("cannot set up the demo page's chat")];
     }
@@ -132,9 +134,33 @@ pub async fn prepare(admin: &Client) -> Vec<anyhow::Error> {
         replies.context("cannot store the sample canned replies"),
         tags.context("cannot store the sample tags"),
         messages.context("cannot post the sample team messages"),
+        start_backup(admin, backup_dir)
+            .await
+            .context("cannot start the sample backup"),
     ];
     failures.extend(results.into_iter().filter_map(Result::err));
     failures
+}
+
+/// Schedules hourly backups to `dir`, and starts the first one.
+async fn start_backup(admin: &Client, dir: &Path) -> anyhow::Result<()> {
+    use backup::v1;
+    let settings = v1::BackupSettings {
+        destination: Some(v1::Destination {
+            url: dir.display().to_string(),
+            ..Default::default()
+        }),
+        interval_ms: 3_600_000,
+        keep_last: 3,
+        ..Default::default()
+    };
+    let request = v1::SetBackupSettingsRequest {
+        settings: Some(settings),
+        ..Default::default()
+    };
+    admin.call(request).await?;
+    admin.call(v1::CreateBackupRequest::default()).await?;
+    Ok(())
 }
 
 /// Stores the widget's settings. Returns false if it already has some.

@@ -1,0 +1,45 @@
+//! `antiphon bootstrap-secret`: generates a cluster's keys and reusable join tokens offline.
+
+use cli_core::error::{CliError, Exit};
+use cluster_keys::v1::CreateJoinTokenRequest;
+use platform::real::Threads;
+use server::BootstrapSecret;
+
+use crate::args::{BootstrapSecretArgs, SecretFormat};
+
+/// Prints the secret on stdout, and the recovery key of a new cluster on stderr.
+pub fn bootstrap_secret(args: &BootstrapSecretArgs) -> Result<Exit, CliError> {
+    for site in args.sites.iter().cloned() {
+        let request = CreateJoinTokenRequest { site, ttl_ms: 0 };
+        cluster_keys::token_expiry(&request, 0)
+            .map_err(|refused| CliError::usage(refused.message))?;
+    }
+    let production = server::production(Threads::default())?;
+    let env = production.env();
+    let secret = production.block_on(BootstrapSecret::create(
+        &env,
+        &args.sites,
+        args.data.as_deref(),
+    ))?;
+    match args.format {
+        SecretFormat::File => out!("{}", secret.to_toml()),
+        SecretFormat::Kubernetes => {
+            let name = serde_json::Value::from(args.secret_name.as_str());
+            out!(
+                "apiVersion: v1\nkind: Secret\nmetadata:\n  name: {name}\ntype: Opaque\nstringData:\n"
+            );
+            for (key, text) in [
+                ("bootstrap.toml", &secret.to_toml()),
+                ("ca.pem", &secret.ca_certificate),
+            ] {
+                outln!("  {key}: |");
+                text.lines().for_each(|line| outln!("    {line}"));
+            }
+        }
+    }
+    let first_key = backup::RecoveryKey::first_of(&secret.keyring()?);
+    if let Some(key) = first_key.filter(|_| args.data.is_none()) {
+        super::print_recovery_key(&key);
+    }
+    Ok(Exit::Ok)
+}

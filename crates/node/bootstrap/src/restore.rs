@@ -1,0 +1,275 @@
+//! Builds the data directory of a new single-node cluster from the states in a backup.
+//!
+//! The cluster gets a new ID, CA and cluster key, so the old cluster's nodes and tokens are refused.
+//! The identity is written last, so a directory whose restore was interrupted never starts. The
+//! cells' states are from slightly different moments, and reconcile their shared work like those of
+//! a recovered cluster. The `backup` crate reads and verifies the backup.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use cells::group_markers;
+use codec::snapshot::{ControlChunks, decode_control};
+use config::Config;
+use control_state::CONTROL_GROUP;
+use keyring::Keyring;
+use platform::Env;
+use raft::Member;
+use storage::archive::{ArchiveOptions, SealPosition};
+use storage::{DataDir, GroupId, NodeIdentity, SnapshotStore, Wal};
+use topology::command::{ClusterId, NodeAddresses, NodeCredential};
+use topology::state::NodeRecord;
+use topology::{ControlCommand, ControlEntry, ControlStateMachine};
+use types::ids::{CellId, NodeName, SiteId};
+use types::version::NEWEST_VERSION;
+
+use crate::{certificates, cluster_key, wal_options};
+
+/// The entries of a data directory that show that a node or a restore has used it.
+const NODE_DATA: [&str; 6] = [
+    "identity",
+    "cluster.key",
+    "log",
+    "snapshots",
+    "archive",
+    "attachments",
+];
+
+/// A Raft group's state, as `raft::ExportedState` describes it.
+pub struct GroupState {
+    /// The index of the last entry that the state contains.
+    pub index: u64,
+    /// The snapshot's metadata.
+    pub meta: Bytes,
+    /// The snapshot's chunks.
+    pub chunks: Vec<Bytes>,
+}
+
+/// Checks that the configured data directory holds no node's data. It need not exist.
+///
+/// # Errors
+/// Fails with `AlreadyExists` if it does, or if it cannot be listed.
+pub async fn check_empty(config: &Config, env: &Env) -> io::Result<()> {
+    let dir = Path::new(&config.node.data_dir);
+    let names = match futures::try_join!(env.disk.list(dir), env.disk.list_dirs(dir)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        listed => <[_; 2]>::from(listed?).concat(),
+    };
+    match names.iter().find(|name| NODE_DATA.contains(&name.as_str())) {
+        None => Ok(()),
+        Some(name) => Err(io::Error::new(
+            io::ErrorKind::AlreadyExists,
+            format!("{} already holds a node's data ({name})", dir.display()),
+        )),
+    }
+}
+
+/// A restore that has been checked against the backup's control state, and has written nothing.
+pub struct RestorePlan {
+    control: ControlStateMachine,
+    control_meta: Bytes,
+    site: SiteId,
+    cells: BTreeSet<CellId>,
+}
+
+impl RestorePlan {
+    /// Checks that the configured node may hold `cells`.
+    ///
+    /// # Errors
+    /// Fails with `InvalidInput` if the node's site or timing profile is not the cluster's, or if a
+    /// cell's data residency excludes the site.
+    pub fn new(config: &Config, control: GroupState, cells: &[u32]) -> io::Result<Self> {
+        let refuse = |message: String| Err(io::Error::new(io::ErrorKind::InvalidInput, message));
+        let machine = decode_control(&control.chunks).map_err(io::Error::other)?;
+        let (state, name) = (machine.state(), &config.site.name);
+        let Some(site) = state.sites.keys().find(|site| site.as_str() == name) else {
+            let sites = Vec::from_iter(state.sites.keys().map(SiteId::as_str)).join(", ");
+            return refuse(format!(
+                "the cluster has no site {name}; its sites are {sites}"
+            ));
+        };
+        let profile = state.cluster.as_ref().map(|it| it.profile.to_string());
+        let profile = profile.unwrap_or_default();
+        if ![profile.as_str(), ""].contains(&config.cluster.profile.as_str()) {
+            return refuse(format!(
+                "cluster.profile must be {profile}, as in the backup"
+            ));
+        }
+        let cells = cells.iter().copied().map(CellId);
+        let cells = BTreeSet::from_iter(cells.filter(|cell| state.cells.contains_key(cell)));
+        if cells.is_empty() {
+            return refuse("there is no cell to restore".to_owned());
+        }
+        if let Some(cell) = cells
+            .iter()
+            .find(|it| !state.residency_of(**it).allows(site))
+        {
+            return refuse(format!(
+                "the data residency of cell {} excludes site {site}; restore at another site, or \
+                 select other cells with --cell",
+                state.cell_name(*cell)
+            ));
+        }
+        Ok(Self {
+            site: site.clone(),
+            control: machine,
+            control_meta: control.meta,
+            cells,
+        })
+    }
+
+    /// Returns the cells to restore.
+    pub fn cells(&self) -> Vec<u32> {
+        self.cells.iter().map(|cell| cell.0).collect()
+    }
+
+    /// Returns the names of the cluster's other cells, which the restore abandons.
+    pub fn abandoned_cells(&self) -> Vec<String> {
+        let cells = self.control.state().cells.iter();
+        let others = cells.filter(|(id, _)| !self.cells.contains(id));
+        others.map(|(_, cell)| cell.name.clone()).collect()
+    }
+
+    /// Writes the keys and the control group. `keyring` is the backup's cluster key, and `txn` is
+    /// applied to the control group's records.
+    ///
+    /// # Errors
+    /// Fails if the directory is in use, holds a node's data or cannot be written.
+    pub async fn begin(
+        mut self,
+        (config, env): (&Config, &Env),
+        keyring: &Keyring,
+        txn: records::Txn,
+    ) -> io::Result<Restore> {
+        let dir = Path::new(&config.node.data_dir);
+        let data = DataDir::open(env, dir).await.map_err(io::Error::other)?;
+        check_empty(config, env).await?;
+        // The old keys remain to decrypt the stored secrets. All signing keys derive from the new one.
+        keyring.rotate(&env.random);
+        cluster_key::save(env, dir, keyring).await?;
+        let public_key = certificates::ensure_node_key(env, dir).await?.public();
+        let (cluster_id, node) = (env.random.uuid(), self.node(config, env, public_key)?);
+        let cluster = ClusterId::new(&cluster_id).map_err(io::Error::other)?;
+        let node_id = self.control.restore_to(cluster, node, self.cells).0;
+        let state = self.control.state().clone();
+        let entry = ControlEntry {
+            at: state.now,
+            wall_ms: env.clock.now_ms(),
+            command: ControlCommand::Txn(Arc::new(txn)),
+        };
+        let applied = self.control.apply(state.applied, &entry).reply;
+        if !matches!(applied, Ok(topology::reply::ControlOutcome::Txn(Ok(_)))) {
+            return Err(io::Error::other("cannot pause the channels and webhooks"));
+        }
+        let authority = certificates::generate_authority(env, &cluster_id)?;
+        let ids = (node_id, state.next_node.0);
+        certificates::found_cluster(env, dir, (&authority, keyring), ids).await?;
+        let snapshots = SnapshotStore::open(env, &data.snapshot_dir()).await;
+        let wal = Wal::open(env, &data.log_dir(), wal_options(config)).await;
+        let restore = Restore {
+            env: env.clone(),
+            snapshots: snapshots.map_err(io::Error::other)?,
+            wal: wal.map_err(io::Error::other)?.0,
+            data,
+            identity: NodeIdentity {
+                cluster_id,
+                node_id,
+                node_name: config.node_name(),
+                site: config.site.name.clone(),
+                region: config.site.region.clone(),
+                profile: state
+                    .cluster
+                    .map(|it| it.profile.to_string())
+                    .unwrap_or_default(),
+            },
+            indexes: Vec::new(),
+        };
+        let chunks = ControlChunks::new(&self.control).map(Bytes::from).collect();
+        restore
+            .import(CONTROL_GROUP, self.control_meta, chunks)
+            .await?;
+        Ok(restore)
+    }
+
+    /// Returns the new node's record. The node corrects its addresses when it starts.
+    fn node(&self, config: &Config, env: &Env, public_key: [u8; 32]) -> io::Result<NodeRecord> {
+        Ok(NodeRecord {
+            name: NodeName::new(&config.node_name()).map_err(io::Error::other)?,
+            site: self.site.clone(),
+            addresses: NodeAddresses {
+                peer: config.listen.peer.to_string(),
+                api: config.listen.api.to_string(),
+            },
+            software_version: control_state::VERSION.to_owned(),
+            machine_version: NEWEST_VERSION,
+            request_id: None,
+            fingerprint: 0,
+            credential: NodeCredential {
+                public_key,
+                token_id: 0,
+            },
+            joined_wall_ms: env.clock.now_ms(),
+            decommissioning: None,
+            drained: None,
+            absent: false,
+            removed_wall_ms: None,
+        })
+    }
+}
+
+/// A data directory that is being restored.
+pub struct Restore {
+    env: Env,
+    data: DataDir,
+    wal: Wal,
+    snapshots: SnapshotStore,
+    identity: NodeIdentity,
+    /// The last log index of each restored cell.
+    indexes: Vec<(u32, u64)>,
+}
+
+impl Restore {
+    /// Writes a cell's state. The caller copies its archive files and attachments.
+    ///
+    /// # Errors
+    /// Fails if a file cannot be written.
+    pub async fn add_cell(&mut self, cell: u32, state: GroupState) -> io::Result<()> {
+        self.indexes.push((cell, state.index));
+        self.import(cell, state.meta, state.chunks).await
+    }
+
+    async fn import(&self, group: u32, meta: Bytes, chunks: Vec<Bytes>) -> io::Result<()> {
+        let log = self.wal.group(GroupId(group));
+        raft::import_state((&self.snapshots, &log), meta, chunks).await?;
+        let member = Member {
+            name: self.identity.node_name.clone(),
+            site: self.identity.site.clone(),
+        };
+        raft::force_new_cluster(&log, (self.identity.node_id, member), Vec::new()).await?;
+        group_markers::write_marker(&self.env, self.data.path(), GroupId(group)).await
+    }
+
+    /// Makes the directory ready to serve, and returns the node's identity.
+    ///
+    /// # Errors
+    /// Fails if the archive cannot be opened, or if a file cannot be written.
+    pub async fn finish(mut self, options: ArchiveOptions) -> io::Result<NodeIdentity> {
+        self.wal.close().await;
+        let archive = archive::open(&self.env, self.data.path(), options).await?;
+        // The files were copied after the state. The new log reuses the indexes that follow it.
+        for (cell, index) in self.indexes {
+            let from = SealPosition {
+                sealed: index + 1,
+                conversation: 0,
+            };
+            let discarded = archive.discard(cell, from, SealPosition::last_of(u64::MAX));
+            discarded.await.map_err(io::Error::other)?;
+        }
+        archive.close().await;
+        let claimed = self.data.claim(self.identity.clone()).await;
+        claimed.map(|()| self.identity).map_err(io::Error::other)
+    }
+}

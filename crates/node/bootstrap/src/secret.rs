@@ -1,0 +1,189 @@
+//! The bootstrap secret, with which every node of a new cluster can run the same command.
+//!
+//! The secret holds the cluster key, the CA and a reusable join token for each site. It holds no
+//! cluster ID. If the bootstrap node loses its data while it is cut off from the others, it
+//! therefore creates a different cluster, which has one site and never serves.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use config::Config;
+use control_plane::watcher::AdvertisedAddresses;
+use keyring::Keyring;
+use platform::Env;
+use proto_api::v1::NodeView;
+use proto_internal::raft::v1::JoinRequest;
+use serde::{Deserialize, Serialize};
+use storage::NodeIdentity;
+use tls::Authority;
+use tokio::time::{Instant, sleep, timeout};
+use tonic_types::StatusExt as _;
+
+use crate::replace::REPLACEMENT_SEPARATOR;
+use crate::token::JoinTokens;
+use crate::{InitOptions, NodeError, certificates, join};
+
+/// How long the bootstrap node looks for an existing cluster before it creates one.
+const SEARCH_TIME: Duration = Duration::from_secs(10);
+/// Timeout for one request during that search.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The number of names that a node tries if its own is taken.
+const REPLACEMENT_NAMES: u32 = 9;
+const FILE_BYTES_MAX: usize = 256 * 1024;
+
+/// The content of `cluster.bootstrap_file`.
+#[derive(Serialize, Deserialize)]
+pub struct BootstrapSecret {
+    cluster_key: String,
+    ca_key: String,
+    /// The CA's public certificate, as PEM.
+    pub ca_certificate: String,
+    join_tokens: BTreeMap<String, String>,
+}
+
+impl BootstrapSecret {
+    /// Creates a secret for `sites`, with the keys in a member's data directory or else new ones.
+    ///
+    /// # Errors
+    /// Fails if a key file in `data_dir` is missing, unreadable or corrupt.
+    pub async fn create(env: &Env, sites: &[String], data_dir: Option<&Path>) -> io::Result<Self> {
+        let (keyring, authority) = match data_dir {
+            Some(dir) => certificates::load_authority(env, dir).await?,
+            None => certificates::generate_keys(env, &env.random.uuid())?,
+        };
+        let tokens = JoinTokens {
+            keyring,
+            authority: authority.fingerprint(),
+        };
+        let issue = |site: &String| (site.clone(), tokens.issue_reusable(site));
+        Ok(Self {
+            cluster_key: STANDARD.encode(tokens.keyring.encode()),
+            ca_key: STANDARD.encode(authority.private_key()),
+            ca_certificate: authority.certificate_pem().to_owned(),
+            join_tokens: sites.iter().map(issue).collect(),
+        })
+    }
+
+    /// Returns the content of the file.
+    pub fn to_toml(&self) -> String {
+        toml::to_string(self).expect("strings are valid TOML values")
+    }
+
+    /// Returns the cluster key.
+    ///
+    /// # Errors
+    /// Fails if the secret is corrupt.
+    pub fn keyring(&self) -> io::Result<Keyring> {
+        let bytes = STANDARD
+            .decode(&self.cluster_key)
+            .map_err(|_| malformed())?;
+        Keyring::decode(&bytes).map_err(|_| malformed())
+    }
+
+    fn authority(&self) -> io::Result<Authority> {
+        let key = STANDARD.decode(&self.ca_key).map_err(|_| malformed())?;
+        Authority::from_parts(self.ca_certificate.clone(), key)
+    }
+
+    /// Reads the secret, and returns it with the token of the node's site.
+    async fn load(config: &Config, env: &Env) -> io::Result<(Self, String)> {
+        let path = Path::new(&config.cluster.bootstrap_file);
+        let bytes = env.disk.read(path, FILE_BYTES_MAX).await?;
+        // A parser's error would quote the keys.
+        let secret: Self = toml::from_slice(&bytes).map_err(|_| malformed())?;
+        let site = &config.site.name;
+        let token = secret.join_tokens.get(site).cloned().ok_or_else(|| {
+            io::Error::other(format!(
+                "cluster.bootstrap_file has no token for site {site}; run `antiphon \
+                 bootstrap-secret --data DIR` on a member, with every site"
+            ))
+        })?;
+        Ok((secret, token))
+    }
+}
+
+fn malformed() -> io::Error {
+    io::Error::other("cluster.bootstrap_file is not the output of `antiphon bootstrap-secret`")
+}
+
+/// Creates the cluster if this is the bootstrap node, its data directory is empty, and no member
+/// answers. Otherwise, does nothing.
+///
+/// # Errors
+/// Fails if the secret cannot be read, or as [`crate::init`] does.
+pub async fn init_if_first(config: &Config, env: &Env) -> Result<(), NodeError> {
+    let (cluster, dir) = (&config.cluster, Path::new(&config.node.data_dir));
+    if cluster.bootstrap_file.is_empty()
+        || cluster.bootstrap_node != config.node_name()
+        || storage::DataDir::open(env, dir).await?.identity().is_some()
+    {
+        return Ok(());
+    }
+    let (secret, _) = BootstrapSecret::load(config, env).await?;
+    if !finds_member(config, env).await? {
+        tracing::warn!("no address in cluster.join answers, so this node creates a new cluster");
+        let keys = (secret.keyring()?, secret.authority()?);
+        crate::init_with_keys(config, env, InitOptions::default(), Some(keys)).await?;
+    }
+    Ok(())
+}
+
+/// Returns true if a node of any cluster answers at a seed, even if it has no quorum.
+async fn finds_member(config: &Config, env: &Env) -> io::Result<bool> {
+    let (network, end) = (join::anonymous(&env.network)?, Instant::now() + SEARCH_TIME);
+    let request = JoinRequest {
+        cluster_id: env.random.uuid(),
+        ..JoinRequest::default()
+    };
+    while Instant::now() < end && !config.cluster.join.is_empty() {
+        let probe = async |seed: &String| {
+            let answer = timeout(
+                PROBE_TIMEOUT,
+                join::send_join(&network, seed, request.clone()),
+            );
+            // Only a node attaches a reason code.
+            matches!(answer.await, Ok(Err(status)) if status.get_details_error_info().is_some())
+        };
+        let answers = futures::future::join_all(config.cluster.join.iter().map(probe));
+        if answers.await.contains(&true) {
+            return Ok(true);
+        }
+        sleep(PROBE_TIMEOUT / 6).await;
+    }
+    Ok(false)
+}
+
+/// Joins like [`join::join`], with the token in `cluster.bootstrap_file` if that is set. A node
+/// whose name is taken has then lost its volume, and joins under a replacement name.
+///
+/// # Errors
+/// Fails if the secret cannot be read, or if the cluster refuses the node.
+pub async fn join(
+    config: &Config,
+    env: &Env,
+    dir: &Path,
+    advertised: &AdvertisedAddresses,
+) -> Result<(NodeIdentity, Vec<NodeView>), NodeError> {
+    if config.cluster.bootstrap_file.is_empty() {
+        return join::join(config, env, dir, advertised).await;
+    }
+    let (name, mut config) = (config.node_name(), config.clone());
+    config.cluster.join_token = BootstrapSecret::load(&config, env).await?.1;
+    for number in 1..=REPLACEMENT_NAMES {
+        match join::join(&config, env, dir, advertised).await {
+            Err(NodeError::JoinRefused { reason, .. }) if reason == "NODE_NAME_TAKEN" => {}
+            joined => return joined,
+        }
+        config.node.name = format!("{name}{REPLACEMENT_SEPARATOR}{number}");
+        tracing::warn!(
+            name = config.node.name,
+            "this node's name is taken, so it joins under another; if the earlier node has lost \
+             its data, run `antiphon node replace`"
+        );
+    }
+    join::join(&config, env, dir, advertised).await
+}

@@ -1,0 +1,230 @@
+//! The RPCs.
+
+use std::sync::Arc;
+
+use proto_api::v1::{ErrorReason, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{field_invalid, not_found, refusal};
+use requests::methods::Handlers;
+use service_kit::{CONTROL_GROUP, Entity as _, OutboundPause, SealedValue, Transaction};
+
+use crate::key::vault_name;
+use crate::model::{self, SINGLETON};
+use crate::storage::is_bucket;
+use crate::stored::{CurrentKey, Schedule, Settings};
+use crate::{RecoveryKey, Service, v1};
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
+    handlers.add::<v1::GetBackupSettingsRequest>(|it, _, _| Box::pin(get_settings(it)));
+    handlers.add::<v1::SetBackupSettingsRequest>(|it, request, call| {
+        Box::pin(set_settings(it, request, call))
+    });
+    handlers
+        .add::<v1::CreateBackupRequest>(|it, request, call| Box::pin(create(it, request, call)));
+    handlers.add::<v1::ListBackupsRequest>(|it, _, _| Box::pin(list(it)));
+    handlers
+        .add::<v1::VerifyBackupRequest>(|it, request, call| Box::pin(verify(it, request, call)));
+    handlers.add::<v1::RotateRecoveryKeyRequest>(|it, request, call| {
+        Box::pin(rotate_key(it, request, call))
+    });
+    handlers
+        .add::<v1::ResumeOutboundRequest>(|it, request, call| Box::pin(resume(it, request, call)));
+}
+
+async fn get_settings(service: &Service) -> Result<v1::GetBackupSettingsResponse, Refusal> {
+    let store = &service.context.store;
+    let (settings, schedule, pause, recovery_key_id) = futures::try_join!(
+        store.get::<Settings>(CONTROL_GROUP, SINGLETON),
+        store.get::<Schedule>(CONTROL_GROUP, SINGLETON),
+        store.get::<OutboundPause>(CONTROL_GROUP, OutboundPause::ID),
+        service.current_key_id(),
+    )?;
+    Ok(v1::GetBackupSettingsResponse {
+        revision: settings.as_ref().map_or(0, |it| it.revision),
+        settings: Some(
+            settings
+                .and_then(|it| it.value.settings)
+                .unwrap_or_default(),
+        ),
+        recovery_key_id,
+        next_wall_ms: schedule
+            .filter(|_| pause.is_none())
+            .map_or(0, |it| it.value.due_wall_ms),
+        paused_after_restore: pause.map(|it| it.value.backup_id).unwrap_or_default(),
+    })
+}
+
+/// Returns the settings to store, after checking them against the cluster.
+async fn validate(
+    service: &Service,
+    given: v1::BackupSettings,
+) -> Result<v1::BackupSettings, Refusal> {
+    let (context, cells) = (&service.context, service.cells());
+    let settings = model::normalize(
+        given,
+        (&context.node_name, &context.cluster.nodes()),
+        &cells,
+    )?;
+    for group in context.store.groups() {
+        let destination = settings.destination_of(group).cloned().unwrap_or_default();
+        let residency = service.replicas.residency(group);
+        if let Some(problem) = model::residency_problem(group, &residency, &destination) {
+            return Err(refusal(ErrorReason::NotAllowed, problem));
+        }
+        let name = format!("secret/{}", destination.secret);
+        if is_bucket(&destination)
+            && context
+                .store
+                .get::<SealedValue>(CONTROL_GROUP, &name)
+                .await?
+                .is_none()
+        {
+            let problem = "must name a secret that was stored with `antiphon secret set`";
+            return Err(field_invalid("destination.secret", problem));
+        }
+    }
+    Ok(settings)
+}
+
+async fn set_settings(
+    service: &Service,
+    request: &v1::SetBackupSettingsRequest,
+    call: &ForwardCall,
+) -> Result<v1::SetBackupSettingsResponse, Refusal> {
+    let store = &service.context.store;
+    let rule = || async {
+        let settings = validate(service, request.settings.clone().unwrap_or_default()).await?;
+        let found = store.get::<Settings>(CONTROL_GROUP, SINGLETON).await?;
+        if found.as_ref().map_or(0, |found| found.revision) != request.revision {
+            let message = "the settings have changed since they were read; read them again";
+            return Err(refusal(ErrorReason::Conflict, message));
+        }
+        let (before, now_ms) = (found.as_ref().map(|found| &found.value), service.now_ms());
+        let interval_before = before.and_then(|it| Some(it.settings.as_ref()?.interval_ms));
+        let mut writes = Transaction::default();
+        match settings.interval_ms {
+            0 => writes.delete::<Schedule>(SINGLETON),
+            same if Some(same) == interval_before => &mut writes,
+            interval_ms => writes.put(&Schedule {
+                due_wall_ms: now_ms + interval_ms,
+            }),
+        };
+        let stored = Settings {
+            settings: Some(settings),
+            since_wall_ms: before.map_or(now_ms, |it| it.since_wall_ms),
+        };
+        writes.create_or_update(found.as_ref(), &stored);
+        Ok((writes, v1::SetBackupSettingsResponse {}))
+    };
+    store
+        .write(call, (CONTROL_GROUP, &request.request_id), rule)
+        .await
+}
+
+async fn create(
+    service: &Service,
+    request: &v1::CreateBackupRequest,
+    call: &ForwardCall,
+) -> Result<v1::CreateBackupResponse, Refusal> {
+    let requested_by = &service_kit::principal(call)?.name;
+    let rule = || async {
+        let (writes, backup_id) = service.start(requested_by, request.full).await?;
+        Ok((writes, v1::CreateBackupResponse { backup_id }))
+    };
+    service
+        .context
+        .store
+        .write(call, (CONTROL_GROUP, &request.request_id), rule)
+        .await
+}
+
+async fn list(service: &Service) -> Result<v1::ListBackupsResponse, Refusal> {
+    let backups = service
+        .catalog()
+        .await?
+        .iter()
+        .map(|it| it.value.to_api())
+        .collect();
+    Ok(v1::ListBackupsResponse { backups })
+}
+
+async fn verify(
+    service: &Service,
+    request: &v1::VerifyBackupRequest,
+    call: &ForwardCall,
+) -> Result<v1::VerifyBackupResponse, Refusal> {
+    let wanted = request.backup_id.as_str();
+    requests::validate::name_or_empty("backup_id", wanted)?;
+    let rule = || async {
+        let mut complete = service
+            .catalog()
+            .await?
+            .into_iter()
+            .filter(|it| it.value.is_complete());
+        let found = complete.find(|it| wanted.is_empty() || it.value.id() == wanted);
+        let found = found.ok_or_else(|| match wanted {
+            "" => refusal(ErrorReason::WrongState, "there is no complete backup yet"),
+            id => not_found("complete backup", id),
+        })?;
+        let (mut entry, mut writes) = (found.value.clone(), Transaction::default());
+        let backup = entry.backup.get_or_insert_default();
+        if backup.verification() == v1::VerificationState::Failed {
+            backup.error.clear();
+        }
+        backup.set_verification(v1::VerificationState::Running);
+        writes.update(&found, &entry);
+        Ok((
+            writes,
+            v1::VerifyBackupResponse {
+                backup_id: entry.id(),
+            },
+        ))
+    };
+    service
+        .context
+        .store
+        .write(call, (CONTROL_GROUP, &request.request_id), rule)
+        .await
+}
+
+async fn rotate_key(
+    service: &Service,
+    request: &v1::RotateRecoveryKeyRequest,
+    call: &ForwardCall,
+) -> Result<v1::RotateRecoveryKeyResponse, Refusal> {
+    let context = &service.context;
+    // The stored response has only the fingerprint.
+    let rule = || async {
+        let mut key = RecoveryKey(keyring::Key::default());
+        context.env.random.fill(&mut key.0);
+        let (current, mut writes) = (CurrentKey { key_id: key.id() }, Transaction::default());
+        writes.put(&context.vault.seal(&vault_name(&current.key_id), &key.0));
+        writes.put(&current).use_reserve();
+        Ok((writes, current))
+    };
+    let current = context
+        .store
+        .write(call, (CONTROL_GROUP, &request.request_id), rule)
+        .await?;
+    Ok(v1::RotateRecoveryKeyResponse {
+        recovery_key: service.key(&current.key_id).await?.to_string(),
+        recovery_key_id: current.key_id,
+    })
+}
+
+async fn resume(
+    service: &Service,
+    request: &v1::ResumeOutboundRequest,
+    call: &ForwardCall,
+) -> Result<v1::ResumeOutboundResponse, Refusal> {
+    let rule = || async {
+        let mut writes = Transaction::default();
+        writes.delete::<OutboundPause>(OutboundPause::ID);
+        Ok((writes, v1::ResumeOutboundResponse {}))
+    };
+    service
+        .context
+        .store
+        .write(call, (CONTROL_GROUP, &request.request_id), rule)
+        .await
+}

@@ -1,0 +1,252 @@
+//! Runs long jobs on the node that writes to a destination.
+//!
+//! The coordinator repeats one request until it returns a result. A job that is no longer asked
+//! for is canceled, so the work of a deposed leader ends by itself.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Weak;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use prost::Message as _;
+use proto_api::v1::Refusal;
+use requests::errors::{exhausted, message_malformed};
+use service_kit::{CONTROL_GROUP, PeerHandler, group_name};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use crate::format::{self, MANIFEST_SUFFIX, Objects};
+use crate::storage::{Storage, is_bucket};
+use crate::stored::job_request::Job;
+use crate::stored::job_response::Outcome;
+use crate::stored::{JobRequest, JobResponse, Manifest, Part, PartReference, Prune};
+use crate::v1::Destination;
+use crate::{BackupError, Result, Service};
+
+pub(crate) const METHOD: &str = "backup.job";
+/// How long a request waits for the job's result.
+const POLL_TIME: Duration = Duration::from_secs(3);
+/// The time without a request after which a job is canceled, and without a response after which
+/// the coordinator gives up.
+const SILENCE_MAX: Duration = Duration::from_secs(20);
+/// Maximum number of jobs on a node: several for each of at most 65 groups.
+const JOBS_MAX: usize = 1_024;
+/// The name under which the cluster key is encrypted in a manifest.
+pub(crate) const CLUSTER_KEY_NAME: &str = "cluster key";
+
+struct RunningJob {
+    asked: Instant,
+    outcome: watch::Receiver<Option<Outcome>>,
+}
+
+/// The jobs on this node.
+pub(crate) struct Jobs {
+    service: Weak<Service>,
+    running: Mutex<BTreeMap<u64, RunningJob>>,
+}
+
+impl Jobs {
+    pub(crate) fn new(service: Weak<Service>) -> Self {
+        let running = Mutex::default();
+        Self { service, running }
+    }
+
+    /// Starts the job unless it is known, and returns the watch on its outcome.
+    fn watch(&self, request: JobRequest) -> Result<watch::Receiver<Option<Outcome>>, Refusal> {
+        let (mut running, id) = (self.running.lock(), request.job_id);
+        if let Some(known) = running.get_mut(&id) {
+            known.asked = Instant::now();
+            return Ok(known.outcome.clone());
+        }
+        let service = self.service.upgrade().filter(|_| running.len() < JOBS_MAX);
+        let service = service.ok_or_else(|| exhausted("backup jobs", JOBS_MAX))?;
+        let ((sender, outcome), context) = (watch::channel(None), service.context.clone());
+        let job = async move {
+            let work = async {
+                sender.send_replace(Some(match service.execute(request).await {
+                    Ok(part) => Outcome::Done(part),
+                    Err(error) => Outcome::Failed(error.to_string()),
+                }));
+                std::future::pending().await
+            };
+            tokio::select! {
+                biased;
+                () = service.context.stop.cancelled() => {}
+                () = service.jobs.abandoned(id) => {}
+                () = work => {}
+            }
+            service.jobs.running.lock().remove(&id);
+        };
+        let asked = Instant::now();
+        running.insert(
+            id,
+            RunningJob {
+                asked,
+                outcome: outcome.clone(),
+            },
+        );
+        context.env.edge.spawn("backup job", job).detach();
+        Ok(outcome)
+    }
+
+    async fn abandoned(&self, id: u64) {
+        let deadline = || Some(self.running.lock().get(&id)?.asked + SILENCE_MAX);
+        while let Some(deadline) = deadline().filter(|at| *at > Instant::now()) {
+            sleep_until(deadline).await;
+        }
+    }
+}
+
+#[async_trait::async_trait]
+impl PeerHandler for Service {
+    async fn handle(&self, request: Bytes) -> Result<Bytes, Refusal> {
+        let request = JobRequest::decode(request).map_err(|_| message_malformed())?;
+        let mut watched = self.jobs.watch(request)?;
+        let finished = async { watched.wait_for(Option::is_some).await.ok()?.clone() };
+        let outcome = timeout(POLL_TIME, finished).await.ok().flatten();
+        Ok(JobResponse { outcome }.encode_to_vec().into())
+    }
+}
+
+impl Service {
+    /// Runs a job on a node, which may be this one, and waits for its result.
+    pub(crate) async fn run_job(
+        &self,
+        node: &str,
+        (group, destination): (u32, &Destination),
+        job: Job,
+    ) -> Result<Part> {
+        let request = JobRequest {
+            job_id: self.context.env.random.next_u64(),
+            group,
+            destination: Some(destination.clone()),
+            job: Some(job),
+        };
+        let (request, mut answered) = (Bytes::from(request.encode_to_vec()), Instant::now());
+        let problem = loop {
+            let call = self
+                .context
+                .peers
+                .call(node, METHOD, request.clone(), 3 * POLL_TIME);
+            match call.await.map(JobResponse::decode) {
+                Ok(Ok(JobResponse { outcome: None })) => answered = Instant::now(),
+                Ok(Ok(JobResponse {
+                    outcome: Some(Outcome::Done(part)),
+                })) => return Ok(part),
+                Ok(Ok(JobResponse {
+                    outcome: Some(Outcome::Failed(problem)),
+                })) => break problem,
+                Ok(Err(malformed)) => break malformed.to_string(),
+                Err(refused) if answered.elapsed() > SILENCE_MAX => break refused.message,
+                Err(_) => sleep(POLL_TIME / 3).await,
+            }
+        };
+        let group = group_name(group);
+        Err(BackupError::Cluster(format!(
+            "{group} on {node}: {problem}"
+        )))
+    }
+
+    async fn execute(&self, request: JobRequest) -> Result<Part> {
+        let (group, destination) = (request.group, request.destination.unwrap_or_default());
+        let root = self.open(&destination).await?;
+        let cluster = root.child(&self.context.cluster_id);
+        let storage = cluster.child(&group_name(group));
+        match request.job.ok_or_else(message_malformed)? {
+            Job::Write(job) => {
+                let objects = self.objects(storage, &job.recovery_key_id, job.encrypted);
+                let part = self.write_part(group, &job, objects.await?).await?;
+                futures::try_join!(cluster.sync(), root.sync())?;
+                return Ok(part);
+            }
+            Job::Publish(manifest) => self.publish(&cluster, manifest).await?,
+            Job::Verify(part) => {
+                let objects = self.objects_of(&storage, &part).await?;
+                if group == CONTROL_GROUP {
+                    format::read_manifest(&cluster, &part.backup_id, Some(&objects.key)).await?;
+                }
+                objects.verify(part.index.as_ref()).await?;
+            }
+            Job::Prune(job) => {
+                if group == CONTROL_GROUP {
+                    let name = |it: &PartReference| format!("{}{MANIFEST_SUFFIX}", it.backup_id);
+                    delete_others(&cluster, &job, job.retained.iter().map(name).collect()).await?;
+                }
+                delete_others(&storage, &job, self.needed(&storage, &job).await?).await?;
+            }
+        }
+        Ok(Part::default())
+    }
+
+    async fn open(&self, destination: &Destination) -> Result<Storage> {
+        let (name, mut secret) = (&destination.secret, Vec::new());
+        if is_bucket(destination) {
+            let missing = || BackupError::Cluster(format!("the secret {name} is not set"));
+            secret = self
+                .context
+                .vault
+                .get(&format!("secret/{name}"))?
+                .ok_or_else(missing)?;
+        }
+        Ok(Storage::open(
+            &self.context.env,
+            destination,
+            &String::from_utf8_lossy(&secret),
+        )
+        .await?)
+    }
+
+    async fn objects(&self, storage: Storage, key_id: &str, is_encrypted: bool) -> Result<Objects> {
+        Ok(Objects {
+            storage,
+            key: self.key(key_id).await?,
+            is_encrypted,
+            pacer: self.pacer.clone(),
+        })
+    }
+
+    async fn objects_of(&self, storage: &Storage, part: &PartReference) -> Result<Objects> {
+        self.objects(storage.clone(), &part.recovery_key_id, part.encrypted)
+            .await
+    }
+
+    /// Runs on the node that wrote the control group's part, whose keyring can decrypt that part.
+    async fn publish(&self, cluster: &Storage, mut manifest: Manifest) -> Result<()> {
+        let (context, key) = (&self.context, self.key(&manifest.recovery_key_id).await?);
+        let cluster_key = context.keyring.encode();
+        let sealed = key
+            .cipher()
+            .seal(CLUSTER_KEY_NAME, &cluster_key, &context.env.random);
+        manifest.cluster_key = sealed.into();
+        let name = format!("{}{MANIFEST_SUFFIX}", manifest.backup_id);
+        cluster
+            .put(&name, format::encode_manifest(&manifest, &key))
+            .await?;
+        Ok(cluster.sync().await?)
+    }
+
+    /// Returns the names of the objects that the retained parts refer to.
+    async fn needed(&self, storage: &Storage, job: &Prune) -> Result<BTreeSet<String>> {
+        let (existing, mut names) = (storage.list().await?.files, BTreeSet::new());
+        let is_here = |it: &&PartReference| it.index.iter().any(|it| existing.contains(&it.name));
+        for part in job.retained.iter().filter(is_here) {
+            let objects = self.objects_of(storage, part).await?;
+            let index = objects.index(part.index.as_ref()).await?;
+            names.extend(index.objects().chain(&part.index).map(|it| it.name.clone()));
+        }
+        Ok(names)
+    }
+}
+
+/// Deletes the files of backups up to the job's, apart from the `needed` ones.
+async fn delete_others(storage: &Storage, job: &Prune, needed: BTreeSet<String>) -> Result<()> {
+    let through = job.through_backup_id.as_str();
+    for name in storage.list().await?.files {
+        let backup_id = name.split('.').next().unwrap_or_default();
+        if backup_id.len() == through.len() && backup_id <= through && !needed.contains(&name) {
+            storage.delete(&name).await?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,101 @@
+//! The recovery key, which signs backups and encrypts the cluster key in them.
+
+use std::fmt;
+use std::str::FromStr;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use keyring::{Key, Keyring};
+use proto_api::v1::Refusal;
+use requests::errors::internal;
+use service_kit::{CONTROL_GROUP, SealedValue};
+
+use crate::Service;
+use crate::model::SINGLETON;
+use crate::stored::CurrentKey;
+
+/// The start of every key, which secret scanners can search for.
+const PREFIX: &str = "antr_";
+
+/// A recovery key. Its text form is `antr_` and 43 characters.
+#[derive(Clone)]
+pub struct RecoveryKey(pub(crate) Key);
+
+impl RecoveryKey {
+    /// Returns a cluster's first recovery key. It is derived from the first cluster key, which a
+    /// keyring never loses, so `antiphon key rotate` does not change it.
+    pub fn first_of(cluster_key: &Keyring) -> Option<Self> {
+        cluster_key.derive(1, "recovery key").map(Self)
+    }
+
+    /// Returns the fingerprint, which is not secret: 12 hexadecimal digits.
+    pub fn id(&self) -> String {
+        format!(
+            "{:.12}",
+            blake3::Hash::from(self.derive("fingerprint"))
+                .to_hex()
+                .as_str()
+        )
+    }
+
+    pub(crate) fn cipher(&self) -> Keyring {
+        Keyring::from_key(self.0)
+    }
+
+    pub(crate) fn derive(&self, purpose: &str) -> Key {
+        self.cipher().derive_active(purpose).1
+    }
+}
+
+impl fmt::Display for RecoveryKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{PREFIX}{}", URL_SAFE_NO_PAD.encode(self.0))
+    }
+}
+
+impl FromStr for RecoveryKey {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let encoded = text.trim().strip_prefix(PREFIX);
+        let key = encoded.and_then(|it| URL_SAFE_NO_PAD.decode(it).ok()?.try_into().ok());
+        key.map(Self)
+            .ok_or("the recovery key must be `antr_` followed by 43 characters")
+    }
+}
+
+/// Returns the name under which the vault keeps a key that replaced the first one.
+pub(crate) fn vault_name(key_id: &str) -> String {
+    format!("recovery-key/{key_id}")
+}
+
+impl Service {
+    fn first_key(&self) -> Result<RecoveryKey, Refusal> {
+        let key = RecoveryKey::first_of(&self.context.keyring);
+        key.ok_or_else(|| internal("this node lacks the first cluster key"))
+    }
+
+    /// Returns the fingerprint of the key for new backups.
+    pub(crate) async fn current_key_id(&self) -> Result<String, Refusal> {
+        let store = &self.context.store;
+        match store.get::<CurrentKey>(CONTROL_GROUP, SINGLETON).await? {
+            Some(current) => Ok(current.value.key_id),
+            None => Ok(self.first_key()?.id()),
+        }
+    }
+
+    /// Returns the current key or an earlier one.
+    pub(crate) async fn key(&self, key_id: &str) -> Result<RecoveryKey, Refusal> {
+        let (first, name) = (self.first_key()?, vault_name(key_id));
+        if first.id() == key_id {
+            return Ok(first);
+        }
+        let missing = || internal(format!("the recovery key {key_id} is missing"));
+        let sealed = self.context.store.get::<SealedValue>(CONTROL_GROUP, &name);
+        let key = self
+            .context
+            .vault
+            .open(&sealed.await?.ok_or_else(missing)?.value)?;
+        key.try_into().map(RecoveryKey).map_err(|_| missing())
+    }
+}

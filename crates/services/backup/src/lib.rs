@@ -1,0 +1,170 @@
+//! Online backups of the whole cluster to directories or S3, and reading them back.
+//!
+//! A backup has one **part** per Raft group and a **manifest**, which is written last. The control
+//! group's leader coordinates, and a node that has a replica of the group writes each part, so no
+//! data passes through a site that may not store it.
+//!
+//! | Module | Contents |
+//! | --- | --- |
+//! | `handlers`, `model`, `metrics` | The RPCs, the catalog, and the rules for settings and retention. |
+//! | `coordinator` | The timers that schedule, run and verify backups. |
+//! | `jobs`, `writer` | The work on the node that writes to a destination. |
+//! | `storage`, `format`, `key` | Directories and buckets, the files in them, and the recovery key. |
+//! | `reader` | Listing, verifying and extracting backups without a cluster. |
+//!
+//! A destination has these files:
+//!
+//! ```text
+//! CLUSTER_ID/BACKUP_ID.manifest
+//! CLUSTER_ID/GROUP/BACKUP_ID.NUMBER
+//! ```
+//!
+//! Invariant: a backup refers only to its own objects and to those that the previous complete backup
+//! refers to. Pruning never touches the objects of a later backup, so it needs no lock.
+
+mod coordinator;
+mod format;
+mod handlers;
+mod jobs;
+mod key;
+mod metrics;
+mod model;
+mod reader;
+#[cfg(test)]
+mod service_test;
+mod storage;
+mod writer;
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ports::SnapshotView;
+use requests::methods::Handlers;
+use service_kit::{PeerHandler, Registry, ServiceContext};
+use types::ids::MachineVersion;
+use types::routing_config::Residency;
+
+pub use key::RecoveryKey;
+pub use metrics::METRICS;
+pub use reader::{ListedBackup, Sources, StoredBackup, StoredState};
+
+/// The service's public API.
+#[allow(missing_docs, clippy::all, reason = "generated code")]
+pub mod v1 {
+    include!(concat!(env!("OUT_DIR"), "/antiphon.backup.v1.rs"));
+}
+
+#[allow(clippy::all, reason = "generated code")]
+mod store {
+    pub mod v1 {
+        include!(concat!(env!("OUT_DIR"), "/antiphon.backup.store.v1.rs"));
+    }
+}
+use store::v1 as stored;
+
+/// The reason that a backup cannot be written or read.
+#[derive(Debug, thiserror::Error)]
+pub enum BackupError {
+    /// A destination or a local file cannot be used.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// A file of the backup is missing, truncated or modified.
+    #[error("the backup is damaged: {0}")]
+    Damaged(String),
+    /// The backup needs another recovery key.
+    #[error("the backup needs the recovery key with the fingerprint {needed}, but this is {given}")]
+    WrongKey {
+        /// The fingerprint of the backup's key.
+        needed: String,
+        /// The fingerprint of the key that was given.
+        given: String,
+    },
+    /// A newer release wrote the backup. The value names the release that is needed.
+    #[error("the backup needs {0}, but this is {version}", version = env!("CARGO_PKG_VERSION"))]
+    TooNew(String),
+    /// The backup, or one of its parts, is not in the given places.
+    #[error("{0}")]
+    NotFound(String),
+    /// The cluster cannot do the work now.
+    #[error("{0}")]
+    Cluster(String),
+}
+
+impl From<proto_api::v1::Refusal> for BackupError {
+    fn from(refused: proto_api::v1::Refusal) -> Self {
+        Self::Cluster(refused.message)
+    }
+}
+
+type Result<T, E = BackupError> = std::result::Result<T, E>;
+
+/// The state of a local replica at one log index.
+pub struct ReplicaState {
+    /// The index of the last log entry that the state contains.
+    pub index: u64,
+    /// The metadata of the Raft snapshot.
+    pub meta: Bytes,
+    /// The chunks of the Raft snapshot.
+    pub chunks: Box<dyn SnapshotView>,
+}
+
+/// What the service needs from the node's Raft groups.
+#[async_trait::async_trait]
+pub trait Replicas: Send + Sync + 'static {
+    /// Returns the names of the nodes that have a replica of a group.
+    fn members(&self, group: u32) -> Vec<String>;
+
+    /// Returns the sites that may store a group's data.
+    fn residency(&self, group: u32) -> Residency;
+
+    /// Returns the state machine version that the cluster uses.
+    fn cluster_version(&self) -> MachineVersion;
+
+    /// Captures the local replica of a group. For a cell, the files in `archive/CELL` then have every
+    /// conversation that has left this state.
+    ///
+    /// # Errors
+    /// Fails if the node has no usable replica, or if its archive is incomplete.
+    async fn export(&self, group: u32) -> io::Result<ReplicaState>;
+}
+
+/// The service's state on one node.
+struct Service {
+    context: ServiceContext,
+    replicas: Arc<dyn Replicas>,
+    jobs: jobs::Jobs,
+    pacer: format::Pacer,
+}
+
+impl Service {
+    fn now_ms(&self) -> u64 {
+        self.context.env.clock.now_ms()
+    }
+}
+
+/// Adds the service to a node.
+pub fn register(context: &ServiceContext, registry: &mut Registry, replicas: Arc<dyn Replicas>) {
+    start(context, registry, replicas);
+}
+
+fn start(
+    context: &ServiceContext,
+    registry: &mut Registry,
+    replicas: Arc<dyn Replicas>,
+) -> Arc<Service> {
+    let service = Arc::new_cyclic(|service| Service {
+        context: context.clone(),
+        replicas,
+        jobs: jobs::Jobs::new(service.clone()),
+        pacer: format::Pacer::in_background(&context.env),
+    });
+    let peer_handler: Arc<dyn PeerHandler> = service.clone();
+    context.peers.serve(jobs::METHOD, &peer_handler);
+    metrics::register(context, &registry.metrics);
+    coordinator::register(&service, registry);
+    registry.methods.add_schema(&v1::SCHEMA);
+    let handlers = Handlers::new(&[handlers::declare]);
+    registry.methods.add_local(handlers, service.clone());
+    service
+}

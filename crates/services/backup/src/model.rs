@@ -1,0 +1,296 @@
+//! The records, and the rules for settings, IDs and retention. Nothing here does I/O.
+
+use std::collections::BTreeSet;
+
+use proto_api::v1::Refusal;
+use requests::errors::field_invalid;
+use requests::validate;
+use service_kit::{ClusterNode, Entity, group_name};
+use types::routing_config::Residency;
+
+use crate::storage::is_bucket;
+use crate::stored::{
+    Barrier, CatalogEntry, CurrentKey, LocatedPart, Part, PartReference, Schedule, Settings,
+};
+use crate::v1::{Backup, BackupSettings, BackupState, Destination, VerificationState};
+
+/// The ID of each record of which there is only one.
+pub(crate) const SINGLETON: &str = "backup";
+/// The unique key of the backup that is running.
+const RUNNING: &str = "running";
+pub(crate) const MINUTE_MS: u64 = 60_000;
+const DAY_MS: u64 = 1_440 * MINUTE_MS;
+const KEEP_LAST_DEFAULT: u32 = 24;
+const KEEP_LAST_MAX: u32 = 200;
+const KEEP_DAILY_MAX: u32 = 366;
+/// The number of failed backups that the catalog shows.
+const FAILURES_KEPT: usize = 10;
+const TEXT_BYTES_MAX: usize = 512;
+
+macro_rules! singleton {
+    ($type:ty, $kind:literal $(, $due:ident)?) => {
+        impl Entity for $type {
+            const KIND: &'static str = $kind;
+            const RESERVED: bool = true;
+
+            fn id(&self) -> String {
+                SINGLETON.to_owned()
+            }
+
+            $(fn due_at_ms(&self) -> u64 {
+                self.$due
+            })?
+        }
+    };
+}
+
+singleton!(Settings, "backup_settings");
+singleton!(Schedule, "backup_schedule", due_wall_ms);
+singleton!(CurrentKey, "backup_key");
+singleton!(Barrier, "backup_barrier");
+
+impl Entity for CatalogEntry {
+    const KIND: &'static str = "backup";
+    const RESERVED: bool = true;
+
+    fn id(&self) -> String {
+        self.facts().backup_id
+    }
+
+    /// A restored cluster inherits the entry of the backup that was running, so the key has the
+    /// cluster's ID.
+    fn unique_keys(&self) -> Vec<String> {
+        Vec::from_iter(
+            self.is_running()
+                .then(|| format!("{RUNNING}/{}", self.cluster_id)),
+        )
+    }
+
+    fn due_at_ms(&self) -> u64 {
+        let is_verifying = self.facts().verification() == VerificationState::Running;
+        match self.is_running() || is_verifying {
+            true => self.facts().started_wall_ms.max(1),
+            false => 0,
+        }
+    }
+}
+
+impl CatalogEntry {
+    pub(crate) fn facts(&self) -> Backup {
+        self.backup.clone().unwrap_or_default()
+    }
+
+    pub(crate) fn is_running(&self) -> bool {
+        self.facts().state() == BackupState::Running
+    }
+
+    pub(crate) fn is_complete(&self) -> bool {
+        self.facts().state() == BackupState::Complete
+    }
+
+    pub(crate) fn to_api(&self) -> Backup {
+        let parts = self.parts.iter().filter_map(|it| it.part.clone()?.summary);
+        Backup {
+            parts: parts.collect(),
+            ..self.facts()
+        }
+    }
+
+    /// Returns the backup's part of a group, if it is in the same place as `destination`.
+    pub(crate) fn part_in(&self, group: u32, destination: &Destination) -> Option<&LocatedPart> {
+        let place = |it: &Destination| (it.url.clone(), it.endpoint.clone());
+        self.parts.iter().find(|it| {
+            it.group() == group && it.destination.as_ref().map(place) == Some(place(destination))
+        })
+    }
+
+    pub(crate) fn reference(&self, located: &LocatedPart) -> PartReference {
+        let facts = self.facts();
+        PartReference {
+            index: located.part.as_ref().and_then(|part| part.index.clone()),
+            recovery_key_id: facts.recovery_key_id,
+            encrypted: facts.encrypted,
+            backup_id: facts.backup_id,
+        }
+    }
+}
+
+impl LocatedPart {
+    pub(crate) fn group(&self) -> u32 {
+        self.part.as_ref().map_or(0, |part| part.group)
+    }
+
+    /// Returns the node that wrote the part.
+    pub(crate) fn node(&self) -> &str {
+        let summary = self.part.as_ref().and_then(|part| part.summary.as_ref());
+        summary.map_or("", |summary| &summary.node)
+    }
+}
+
+impl BackupSettings {
+    pub(crate) fn destination_of(&self, group: u32) -> Option<&Destination> {
+        let own = self.cells.iter().find(|it| it.cell == group_name(group));
+        own.map_or(&self.destination, |own| &own.destination)
+            .as_ref()
+    }
+}
+
+/// Returns the warning for a complete backup that lacks attachments, or else an empty string.
+pub(crate) fn missing_files_note<'a>(parts: impl IntoIterator<Item = &'a Part>) -> String {
+    match parts
+        .into_iter()
+        .map(|part| u64::from(part.missing_files))
+        .sum()
+    {
+        0u64 => String::new(),
+        missing => format!("{missing} attachments were unreadable and are missing"),
+    }
+}
+
+/// Returns the ID of a backup that starts now. It sorts after `latest`, even if the clock is behind.
+pub(crate) fn next_id(now_ms: u64, latest: Option<&str>) -> String {
+    const FORMAT: &str = "%Y%m%dT%H%M%SZ";
+    let latest = latest.and_then(|id| jiff::civil::DateTime::strptime(FORMAT, id).ok());
+    let latest = latest.and_then(|time| jiff::tz::Offset::UTC.to_timestamp(time).ok());
+    let now_s = i64::try_from(now_ms / 1_000).unwrap_or_default();
+    let second = latest.map_or(now_s, |time| now_s.max(time.as_second() + 1));
+    let time = jiff::Timestamp::from_second(second).unwrap_or_default();
+    time.strftime(FORMAT).to_string()
+}
+
+/// Returns the IDs of the backups to keep. `catalog` is ordered from newest to oldest.
+pub(crate) fn retained(catalog: &[&CatalogEntry], settings: &BackupSettings) -> BTreeSet<String> {
+    let (mut kept, mut days, mut complete, mut failed) = (BTreeSet::new(), BTreeSet::new(), 0, 0);
+    for backup in catalog.iter().map(|entry| entry.facts()) {
+        let is_kept = match backup.state() {
+            BackupState::Complete => {
+                complete += 1;
+                let is_last_of_day = days.insert(backup.started_wall_ms / DAY_MS);
+                complete <= settings.keep_last.max(1)
+                    || (is_last_of_day && days.len() <= settings.keep_daily as usize)
+            }
+            BackupState::Failed => {
+                failed += 1;
+                failed <= FAILURES_KEPT
+            }
+            BackupState::Running | BackupState::Unspecified => true,
+        };
+        kept.extend(is_kept.then_some(backup.backup_id));
+    }
+    kept
+}
+
+/// Returns why a destination may not store a group with this residency, if it may not.
+pub(crate) fn residency_problem(
+    group: u32,
+    residency: &Residency,
+    destination: &Destination,
+) -> Option<String> {
+    let allowed = Vec::from_iter(residency.sites().map(|site| site.as_str()));
+    let is_allowed = |site: &String| allowed.contains(&site.as_str());
+    let is_within = !destination.sites.is_empty() && destination.sites.iter().all(is_allowed);
+    (!residency.is_anywhere() && !is_within).then(|| {
+        format!(
+            "the data of cell {} must stay within {}; give it a destination whose sites are among them",
+            group_name(group),
+            allowed.join(", ")
+        )
+    })
+}
+
+/// Validates settings and fills in the defaults. `own_node` is the node that received them.
+pub(crate) fn normalize(
+    mut settings: BackupSettings,
+    (own_node, nodes): (&str, &[ClusterNode]),
+    cells: &[u32],
+) -> Result<BackupSettings, Refusal> {
+    if settings.interval_ms != 0 && !(MINUTE_MS..=31 * DAY_MS).contains(&settings.interval_ms) {
+        return Err(field_invalid(
+            "interval_ms",
+            "must be 0, or from one minute to 31 days",
+        ));
+    }
+    if settings.keep_last == 0 {
+        settings.keep_last = KEEP_LAST_DEFAULT;
+    }
+    for (field, value, limit) in [
+        ("keep_last", settings.keep_last, KEEP_LAST_MAX),
+        ("keep_daily", settings.keep_daily, KEEP_DAILY_MAX),
+    ] {
+        if value > limit {
+            return Err(field_invalid(field, format!("must be at most {limit}")));
+        }
+    }
+    let mut names = BTreeSet::from_iter(cells.iter().copied().map(group_name));
+    if let Some(unknown) = settings.cells.iter().find(|it| !names.remove(&it.cell)) {
+        let problem = format!(
+            "lists {:.32}, which is not a cell or is listed twice",
+            unknown.cell
+        );
+        return Err(field_invalid("cells", problem));
+    }
+    let of_cells = settings.cells.iter_mut().map(|it| &mut it.destination);
+    for destination in of_cells.chain([&mut settings.destination]) {
+        let missing = || field_invalid("destination", "is required");
+        normalize_destination(destination.as_mut().ok_or_else(missing)?, own_node, nodes)?;
+    }
+    Ok(settings)
+}
+
+fn normalize_destination(
+    it: &mut Destination,
+    own_node: &str,
+    nodes: &[ClusterNode],
+) -> Result<(), Refusal> {
+    for text in [
+        &it.url,
+        &it.node,
+        &it.endpoint,
+        &it.region,
+        &it.access_key_id,
+        &it.secret,
+        &it.ca_file,
+    ] {
+        validate::max_bytes("destination", text, TEXT_BYTES_MAX)?;
+    }
+    if is_bucket(it) {
+        if outbound::s3::split_url(&it.url).0.is_empty()
+            || it.access_key_id.is_empty()
+            || it.secret.is_empty()
+        {
+            return Err(field_invalid(
+                "destination",
+                "needs a bucket, an access key ID and a secret",
+            ));
+        }
+    } else if !it.url.starts_with('/') || it.url.contains('\0') {
+        return Err(field_invalid(
+            "destination.url",
+            "must be an absolute path or s3://BUCKET/PREFIX",
+        ));
+    } else if !it.shared && it.node.is_empty() {
+        own_node.clone_into(&mut it.node);
+    }
+    it.sites = Vec::from_iter(BTreeSet::from_iter(std::mem::take(&mut it.sites)));
+    if !it
+        .sites
+        .iter()
+        .all(|site| nodes.iter().any(|node| node.site == *site))
+    {
+        return Err(field_invalid(
+            "destination.sites",
+            "must be sites of the cluster",
+        ));
+    }
+    match nodes.iter().find(|node| node.name == it.node) {
+        Some(node) if !is_bucket(it) && !it.shared => it.sites = vec![node.site.clone()],
+        None if !it.node.is_empty() => {
+            return Err(field_invalid(
+                "destination.node",
+                "is not a node of the cluster",
+            ));
+        }
+        _ => {}
+    }
+    Ok(())
+}

@@ -1,0 +1,275 @@
+//! Lists, verifies and extracts backups without a cluster.
+
+use std::collections::BTreeSet;
+use std::path::{Component, Path};
+
+use bytes::Bytes;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use keyring::Keyring;
+use platform::Env;
+use service_kit::{CONTROL_GROUP, group_name};
+use types::version::NEWEST_VERSION;
+
+use crate::format::{self, CONCURRENT_REQUESTS, MANIFEST_SUFFIX, Objects, Pacer};
+use crate::jobs::CLUSTER_KEY_NAME;
+use crate::storage::{Storage, write_file};
+use crate::stored::{File, Manifest, Part};
+use crate::{BackupError, RecoveryKey, Result, v1};
+
+/// The destinations that together hold the parts of a backup.
+pub struct Sources {
+    env: Env,
+    roots: Vec<Storage>,
+}
+
+/// A backup that has a manifest.
+pub struct ListedBackup {
+    /// The ID of the cluster that made the backup.
+    pub cluster_id: String,
+    /// What the manifest says. The state is `FAILED` if the manifest cannot be read.
+    pub backup: v1::Backup,
+}
+
+impl Sources {
+    /// Opens directories and buckets. `secret` is the S3 secret access key.
+    ///
+    /// # Errors
+    /// Fails if the settings of a bucket are malformed.
+    pub async fn open(env: &Env, destinations: &[v1::Destination], secret: &str) -> Result<Self> {
+        let roots = destinations.iter().map(|it| Storage::open(env, it, secret));
+        let roots = futures::future::try_join_all(roots).await?;
+        Ok(Self {
+            env: env.clone(),
+            roots,
+        })
+    }
+
+    /// Returns the backup ID, the cluster ID and the directory of every manifest, newest first.
+    async fn manifests(&self) -> Result<Vec<(String, String, Storage)>> {
+        let mut found = Vec::new();
+        for root in &self.roots {
+            // Other directories, such as `lost+found`, may be unreadable.
+            let is_uuid = |name: &String| name.len() == 36;
+            for cluster_id in root.list().await?.directories.into_iter().filter(is_uuid) {
+                let cluster = root.child(&cluster_id);
+                for name in cluster.list().await?.files {
+                    let id = name.strip_suffix(MANIFEST_SUFFIX).map(str::to_owned);
+                    found.extend(id.map(|id| (id, cluster_id.clone(), cluster.clone())));
+                }
+            }
+        }
+        found.sort_by(|a, b| (&b.0, &b.1).cmp(&(&a.0, &a.1)));
+        found.dedup_by(|a, b| (&a.0, &a.1) == (&b.0, &b.1));
+        Ok(found)
+    }
+
+    /// Lists the backups, newest first. This needs no key, and checks only the manifests.
+    ///
+    /// # Errors
+    /// Fails if a destination cannot be listed.
+    pub async fn list(&self) -> Result<Vec<ListedBackup>> {
+        let mut listed = Vec::new();
+        for (backup_id, cluster_id, cluster) in self.manifests().await? {
+            let backup = match format::read_manifest(&cluster, &backup_id, None).await {
+                Ok(manifest) => manifest.to_api(),
+                Err(error) => v1::Backup {
+                    backup_id,
+                    state: v1::BackupState::Failed.into(),
+                    error: error.to_string(),
+                    ..v1::Backup::default()
+                },
+            };
+            listed.push(ListedBackup { cluster_id, backup });
+        }
+        Ok(listed)
+    }
+
+    /// Opens a backup by its ID or by `CLUSTER_ID/BACKUP_ID`, or else the newest one.
+    ///
+    /// # Errors
+    /// Fails if there is no such backup or several clusters have one, if its manifest is damaged or
+    /// from a newer release, or if it needs another key.
+    pub async fn backup(self, wanted: Option<&str>, key: RecoveryKey) -> Result<StoredBackup> {
+        let mut found = self.manifests().await?;
+        found.retain(|(id, cluster_id, _)| {
+            wanted.is_none_or(|it| it == id || it == format!("{cluster_id}/{id}"))
+        });
+        let Some((backup_id, cluster_id, cluster)) = found.first() else {
+            let what = wanted.map_or("no complete backup".to_owned(), |id| {
+                format!("no backup {id}")
+            });
+            return Err(BackupError::NotFound(format!(
+                "there is {what} in the given places"
+            )));
+        };
+        if found.iter().any(|other| other.1 != *cluster_id) {
+            let message =
+                "several clusters have backups here; name one, as BACKUP or CLUSTER/BACKUP";
+            return Err(BackupError::NotFound(message.to_owned()));
+        }
+        let manifest = format::read_manifest(cluster, backup_id, Some(&key)).await?;
+        if manifest.machine_version > NEWEST_VERSION.0 {
+            let release = &manifest.oldest_software_version;
+            return Err(BackupError::TooNew(format!("Antiphon {release} or later")));
+        }
+        Ok(StoredBackup {
+            sources: self,
+            manifest,
+            key,
+        })
+    }
+}
+
+impl Manifest {
+    fn to_api(&self) -> v1::Backup {
+        v1::Backup {
+            backup_id: self.backup_id.clone(),
+            state: v1::BackupState::Complete.into(),
+            started_wall_ms: self.started_wall_ms,
+            finished_wall_ms: self.finished_wall_ms,
+            parts: self
+                .parts
+                .iter()
+                .filter_map(|it| it.summary.clone())
+                .collect(),
+            error: crate::model::missing_files_note(&self.parts),
+            encrypted: self.encrypted,
+            recovery_key_id: self.recovery_key_id.clone(),
+            ..v1::Backup::default()
+        }
+    }
+}
+
+/// A group's state in a backup.
+pub struct StoredState {
+    /// The index of the last log entry that the state contains.
+    pub index: u64,
+    /// The metadata of the Raft snapshot.
+    pub meta: Bytes,
+    /// The chunks of the Raft snapshot.
+    pub chunks: Vec<Bytes>,
+}
+
+/// A backup whose manifest is authentic. Its methods check everything that they read, and fail with
+/// [`BackupError::Damaged`], [`BackupError::NotFound`] or an I/O error.
+pub struct StoredBackup {
+    sources: Sources,
+    manifest: Manifest,
+    key: RecoveryKey,
+}
+
+impl StoredBackup {
+    /// Returns what the manifest says.
+    pub fn summary(&self) -> v1::Backup {
+        self.manifest.to_api()
+    }
+
+    /// Returns the backup's cells and the control group.
+    pub fn groups(&self) -> impl Iterator<Item = u32> {
+        self.manifest.parts.iter().map(|part| part.group)
+    }
+
+    /// Returns the backup's cells.
+    pub fn cells(&self) -> Vec<u32> {
+        self.groups()
+            .filter(|group| *group != CONTROL_GROUP)
+            .collect()
+    }
+
+    /// Decrypts the cluster key.
+    pub fn cluster_key(&self) -> Result<Keyring> {
+        let opened = self
+            .key
+            .cipher()
+            .open(CLUSTER_KEY_NAME, &self.manifest.cluster_key);
+        let keyring = opened.and_then(|bytes| Keyring::decode(&bytes));
+        keyring.map_err(|error| BackupError::Damaged(error.to_string()))
+    }
+
+    /// Finds a group's part among the sources.
+    async fn part(&self, group: u32) -> Result<(&Part, Objects)> {
+        let name = group_name(group);
+        let part = self.manifest.parts.iter().find(|part| part.group == group);
+        let part =
+            part.ok_or_else(|| BackupError::NotFound(format!("the backup has no cell {name}")))?;
+        let index = part.index.clone().unwrap_or_default();
+        for root in &self.sources.roots {
+            let storage = root.child(&self.manifest.cluster_id).child(&name);
+            if storage.list().await?.files.contains(&index.name) {
+                let objects = Objects {
+                    storage,
+                    key: self.key.clone(),
+                    is_encrypted: self.manifest.encrypted,
+                    pacer: Pacer::at_full_speed(&self.sources.env),
+                };
+                return Ok((part, objects));
+            }
+        }
+        let url = part.summary.clone().unwrap_or_default().url;
+        Err(BackupError::NotFound(format!(
+            "the part {name} is not in the given places; it was written to {url}"
+        )))
+    }
+
+    /// Reads all of a group's part.
+    pub async fn verify(&self, group: u32) -> Result<()> {
+        let (part, objects) = self.part(group).await?;
+        objects.verify(part.index.as_ref()).await
+    }
+
+    /// Reads a group's state.
+    pub async fn state(&self, group: u32) -> Result<StoredState> {
+        let (part, objects) = self.part(group).await?;
+        let index = objects.index(part.index.as_ref()).await?;
+        let reads = stream::iter(&index.snapshot).map(|chunk| objects.get(chunk));
+        Ok(StoredState {
+            index: part.summary.as_ref().map_or(0, |summary| summary.log_index),
+            chunks: reads.buffered(CONCURRENT_REQUESTS).try_collect().await?,
+            meta: index.snapshot_meta,
+        })
+    }
+
+    /// Durably writes a cell's archive files and attachments into a data directory.
+    pub async fn extract_files(&self, cell: u32, data_dir: &Path) -> Result<()> {
+        let (part, objects) = self.part(cell).await?;
+        let (files, disk) = (
+            objects.index(part.index.as_ref()).await?.files,
+            &self.sources.env.disk,
+        );
+        let is_plain = |path: &str| {
+            Path::new(path)
+                .components()
+                .all(|it| matches!(it, Component::Normal(_)))
+        };
+        if !files.iter().all(|file| is_plain(&file.path)) {
+            return Err(BackupError::Damaged(
+                "a file's path leaves the data directory".to_owned(),
+            ));
+        }
+        let parents = files
+            .iter()
+            .flat_map(|file| Path::new(&file.path).ancestors().skip(1));
+        let dirs = BTreeSet::from_iter(parents.map(|dir| data_dir.join(dir)));
+        for dir in &dirs {
+            disk.create_dir_all(dir).await?;
+        }
+        let copies = stream::iter(&files).map(|file| self.extract(&objects, file, data_dir));
+        copies
+            .buffer_unordered(CONCURRENT_REQUESTS)
+            .try_collect::<()>()
+            .await?;
+        for dir in &dirs {
+            disk.sync_dir(dir).await?;
+        }
+        Ok(())
+    }
+
+    async fn extract(&self, objects: &Objects, file: &File, data_dir: &Path) -> Result<()> {
+        let (path, mut offset) = (data_dir.join(&file.path), 0);
+        for piece in &file.pieces {
+            write_file(&self.sources.env, &path, offset, objects.get(piece).await?).await?;
+            offset += piece.size_bytes;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,545 @@
+//! Tests of the service on one node, with replicas whose state is a few bytes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use platform::memory::{self, ManualClock, MemoryDisk};
+use proto_api::rpc::Rpc;
+use proto_api::v1::{ErrorReason, Refusal};
+use service_kit::{
+    CONTROL_GROUP, OutboundPause, Registry, Runner, ServiceContext, Snapshot, StoredFile,
+    StoredFiles, Timer, Transaction, testing,
+};
+use tokio::time::sleep;
+use types::ids::{MachineVersion, SiteId};
+use types::routing_config::Residency;
+use types::version::NEWEST_VERSION;
+
+use crate::storage::write_file;
+use crate::v1::{BackupState, VerificationState};
+use crate::{BackupError, RecoveryKey, ReplicaState, Replicas, Service, Sources, StoredBackup, v1};
+
+const SEGMENT: &str = "archive/1/2027-01-01-0.seg";
+const HOUR_MS: u64 = 3_600_000;
+
+/// The replicas and the attachments.
+#[derive(Default)]
+struct World {
+    hangs: Mutex<bool>,
+    residency: Mutex<Residency>,
+    newer_by: Mutex<u32>,
+    /// The attachments of every cell. `None` is one that cannot be read.
+    files: Mutex<BTreeMap<&'static str, Option<&'static str>>>,
+}
+
+struct Chunks(Vec<Vec<u8>>);
+
+impl ports::SnapshotView for Chunks {
+    fn next_chunk(&mut self) -> Option<Vec<u8>> {
+        self.0.pop()
+    }
+}
+
+#[async_trait::async_trait]
+impl Replicas for World {
+    fn members(&self, _: u32) -> Vec<String> {
+        vec!["fra-n1".to_owned()]
+    }
+
+    fn residency(&self, group: u32) -> Residency {
+        Some(self.residency.lock().clone())
+            .filter(|_| group == 2)
+            .unwrap_or_default()
+    }
+
+    fn cluster_version(&self) -> MachineVersion {
+        MachineVersion(NEWEST_VERSION.0 + *self.newer_by.lock())
+    }
+
+    async fn export(&self, group: u32) -> io::Result<ReplicaState> {
+        while *self.hangs.lock() {
+            sleep(Duration::from_secs(1)).await;
+        }
+        let chunks = Box::new(Chunks(vec![format!("secret of {group}").into()]));
+        Ok(ReplicaState {
+            index: 7,
+            meta: "meta".into(),
+            chunks,
+        })
+    }
+}
+
+#[async_trait::async_trait]
+impl StoredFiles for World {
+    fn list(&self, _: &Snapshot) -> Result<Vec<StoredFile>, Refusal> {
+        let file = |id: &&str| StoredFile {
+            id: (*id).to_owned(),
+            path: format!("attachments/{id}"),
+        };
+        Ok(self.files.lock().keys().map(file).collect())
+    }
+
+    async fn read(&self, _: u32, id: &str) -> Result<Option<Bytes>, Refusal> {
+        let content = self.files.lock()[id].map(|text| Some(text.into()));
+        content.ok_or_else(|| requests::errors::internal("no copy is reachable"))
+    }
+}
+
+struct Fixture {
+    context: ServiceContext,
+    service: Arc<Service>,
+    world: Arc<World>,
+    disk: MemoryDisk,
+    clock: ManualClock,
+    timers: Vec<Arc<dyn Timer>>,
+    metrics: telemetry::metrics::Registry,
+}
+
+fn directory(url: &str) -> v1::Destination {
+    v1::Destination {
+        url: url.to_owned(),
+        ..Default::default()
+    }
+}
+
+fn settings() -> v1::BackupSettings {
+    v1::BackupSettings {
+        destination: Some(directory("/backups")),
+        ..Default::default()
+    }
+}
+
+impl Fixture {
+    /// Creates a node whose timers do not run yet.
+    fn new() -> Self {
+        let (mut env, clock, disk) = (
+            memory::env(39),
+            ManualClock::default(),
+            MemoryDisk::default(),
+        );
+        (env.clock, env.disk) = (Arc::new(clock.clone()), Arc::new(disk.clone()));
+        let (context, _) = testing::context(env, config::Config::default());
+        let (world, mut registry) = (Arc::<World>::default(), Registry::default());
+        context.links.stored_files.set(&(world.clone() as _));
+        let service = crate::start(&context, &mut registry, world.clone());
+        let (timers, metrics) = (registry.timers, registry.metrics);
+        Self {
+            context,
+            service,
+            world,
+            disk,
+            clock,
+            timers,
+            metrics,
+        }
+    }
+
+    async fn with(settings: v1::BackupSettings) -> Self {
+        let node = Self::new();
+        node.lead();
+        node.configure(settings).await.unwrap();
+        node
+    }
+
+    /// Runs the timers until the `stop` token of the result is canceled.
+    fn lead(&self) -> ServiceContext {
+        let context = ServiceContext {
+            stop: self.context.stop.child_token(),
+            ..self.context.clone()
+        };
+        Runner::start(&context, Vec::new(), self.timers.clone());
+        context
+    }
+
+    async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, ErrorReason> {
+        let (handlers, call) = (
+            requests::methods::Handlers::new(&[crate::handlers::declare]),
+            testing::admin_call(&request),
+        );
+        let response = handlers.call(&self.service, &call).await;
+        proto_api::rpc::decode_response(response).map_err(|refused| refused.reason())
+    }
+
+    fn id(&self) -> String {
+        self.context.env.random.uuid()
+    }
+
+    async fn configure(&self, settings: v1::BackupSettings) -> Result<(), ErrorReason> {
+        let revision = self.call(v1::GetBackupSettingsRequest {}).await?.revision;
+        let (request_id, settings) = (self.id(), Some(settings));
+        self.call(v1::SetBackupSettingsRequest {
+            request_id,
+            settings,
+            revision,
+        })
+        .await
+        .map(drop)
+    }
+
+    async fn start(&self) -> Result<(), ErrorReason> {
+        self.call(v1::CreateBackupRequest {
+            request_id: self.id(),
+            full: false,
+        })
+        .await
+        .map(drop)
+    }
+
+    /// Returns the catalog once the node has had time to finish its work.
+    async fn list(&self) -> Vec<v1::Backup> {
+        sleep(Duration::from_secs(5)).await;
+        self.call(v1::ListBackupsRequest {}).await.unwrap().backups
+    }
+
+    async fn back_up(&self) -> v1::Backup {
+        self.start().await.unwrap();
+        self.list().await.remove(0)
+    }
+
+    fn key(&self) -> RecoveryKey {
+        RecoveryKey::first_of(&self.context.keyring).unwrap()
+    }
+
+    async fn sources(&self) -> Sources {
+        let places = [directory("/backups"), directory("/europe")];
+        Sources::open(&self.context.env, &places, "").await.unwrap()
+    }
+
+    /// Opens the newest backup, and reads all of it.
+    async fn read(&self, key: RecoveryKey) -> Result<StoredBackup, BackupError> {
+        let backup = self.sources().await.backup(None, key).await?;
+        for group in backup.groups() {
+            backup.verify(group).await?;
+        }
+        Ok(backup)
+    }
+
+    fn stored(&self) -> BTreeSet<PathBuf> {
+        self.disk
+            .paths()
+            .into_iter()
+            .filter(|it| it.starts_with("/backups"))
+            .collect()
+    }
+
+    async fn append_to_archive(&self, offset: u64, bytes: &[u8]) {
+        let path = self.context.data_dir.join(SEGMENT);
+        write_file(&self.context.env, &path, offset, bytes.to_vec().into())
+            .await
+            .unwrap();
+    }
+
+    fn has_sample(&self, sample: &str) -> bool {
+        let page = telemetry::metrics::MetricsPage::gather(&self.metrics).into_text();
+        page.lines().any(|line| line == sample)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn later_backup_uploads_only_new_data_and_outlives_the_one_that_it_refers_to() {
+    let node = Fixture::with(v1::BackupSettings {
+        keep_last: 1,
+        ..settings()
+    })
+    .await;
+    let mut archive = vec![0; 3 << 20];
+    node.context.env.random.fill(&mut archive);
+    node.append_to_archive(0, &archive).await;
+    node.world
+        .files
+        .lock()
+        .extend([("kept", Some("picture")), ("erased", Some("passport"))]);
+    assert!(node.back_up().await.parts[0].uploaded_bytes > 3 << 20);
+
+    node.append_to_archive(3 << 20, b"more").await;
+    // The first backup has this file, so the second one does not read it.
+    *node.world.files.lock() = [("kept", None)].into();
+    let second = node.back_up().await;
+    assert!(second.parts[0].uploaded_bytes < 1_000, "{second:?}");
+    assert_eq!(node.list().await, [second]);
+    assert_eq!(node.sources().await.list().await.unwrap().len(), 1);
+    let has_erased = |path: &PathBuf| node.disk.content(path).unwrap().ends_with(b"passport");
+    assert!(!node.stored().iter().any(has_erased));
+
+    let (backup, restored) = (node.read(node.key()).await.unwrap(), Path::new("/restored"));
+    backup.extract_files(1, restored).await.unwrap();
+    archive.extend(b"more");
+    assert!(node.disk.content(&restored.join(SEGMENT)) == Some(archive));
+    assert_eq!(
+        node.disk
+            .content(&restored.join("attachments/kept"))
+            .unwrap(),
+        b"picture"
+    );
+    assert_eq!(backup.state(1).await.unwrap().chunks, ["secret of 1"]);
+    assert_eq!(
+        backup.cluster_key().unwrap().encode(),
+        node.context.keyring.encode()
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn damage_to_any_file_is_detected() {
+    for encrypt in [false, true] {
+        let node = Fixture::with(v1::BackupSettings {
+            encrypt,
+            ..settings()
+        })
+        .await;
+        node.append_to_archive(0, b"archived").await;
+        node.back_up().await;
+        let is_plain = |path: &PathBuf| node.disk.content(path).unwrap().ends_with(b"secret of 1");
+        assert_eq!(node.stored().iter().any(is_plain), !encrypt);
+        for path in node.stored() {
+            let intact = Bytes::from(node.disk.content(&path).unwrap());
+            let (mut flipped, last) = (intact.to_vec(), intact.len() - 1);
+            flipped[last / 2] ^= 1;
+            for damaged in [flipped.into(), intact.slice(..last), Bytes::new()] {
+                write_file(&node.context.env, &path, 0, damaged)
+                    .await
+                    .unwrap();
+                let read = node.read(node.key()).await.map(drop);
+                assert!(
+                    matches!(read, Err(BackupError::Damaged(_))),
+                    "{path:?}: {read:?}"
+                );
+            }
+            write_file(&node.context.env, &path, 0, intact)
+                .await
+                .unwrap();
+        }
+        node.read(node.key()).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn manifest_that_was_rewritten_without_the_key_is_refused() {
+    let node = Fixture::with(settings()).await;
+    let id = node.back_up().await.backup_id;
+    let cluster =
+        crate::storage::Storage::open(&node.context.env, &directory("/backups"), "").await;
+    let cluster = cluster.unwrap().child(&node.context.cluster_id);
+    let mut manifest = crate::format::read_manifest(&cluster, &id, None)
+        .await
+        .unwrap();
+    manifest.parts.remove(0);
+    let forged = crate::format::encode_manifest(&manifest, &RecoveryKey([0; 32]));
+    cluster
+        .put(&format!("{id}.manifest"), forged)
+        .await
+        .unwrap();
+    assert!(matches!(
+        node.read(node.key()).await,
+        Err(BackupError::Damaged(_))
+    ));
+}
+
+#[tokio::test(start_paused = true)]
+async fn backup_needs_its_own_key_and_a_release_that_is_new_enough() {
+    let node = Fixture::with(v1::BackupSettings {
+        encrypt: true,
+        ..settings()
+    })
+    .await;
+    let first = node.back_up().await.backup_id;
+    let rotate = v1::RotateRecoveryKeyRequest {
+        request_id: node.id(),
+    };
+    let rotated = node.call(rotate.clone()).await.unwrap();
+    assert_eq!(node.call(rotate).await.unwrap(), rotated);
+    let key: RecoveryKey = rotated.recovery_key.parse().unwrap();
+    assert!(matches!(
+        node.read(key.clone()).await,
+        Err(BackupError::WrongKey { .. })
+    ));
+    node.back_up().await;
+    node.read(key.clone()).await.unwrap();
+    let older = node
+        .sources()
+        .await
+        .backup(Some(&first), node.key())
+        .await
+        .unwrap();
+    older.verify(1).await.unwrap();
+
+    *node.world.newer_by.lock() = 1;
+    node.back_up().await;
+    assert!(matches!(node.read(key).await, Err(BackupError::TooNew(_))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn backup_that_a_failover_interrupts_is_never_complete() {
+    let node = Fixture::new();
+    assert_eq!(node.start().await, Err(ErrorReason::WrongState));
+    node.configure(settings()).await.unwrap();
+    let leader = node.lead();
+    *node.world.hangs.lock() = true;
+    assert_eq!(node.back_up().await.state(), BackupState::Running);
+    assert_eq!(node.start().await, Err(ErrorReason::WrongState));
+    leader.stop.cancel();
+    node.lead();
+    node.list().await;
+    *node.world.hangs.lock() = false;
+    let failed = node.list().await.remove(0);
+    assert_eq!(
+        (failed.state(), &*failed.error),
+        (BackupState::Failed, "a failover interrupted the backup")
+    );
+    assert!(node.sources().await.list().await.unwrap().is_empty());
+
+    let next = node.back_up().await;
+    assert_eq!(next.state(), BackupState::Complete);
+    assert!(
+        node.stored()
+            .iter()
+            .all(|path| path.to_string_lossy().contains(&next.backup_id))
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn full_destination_and_lost_data_raise_the_alert() {
+    let node = Fixture::with(settings()).await;
+    node.disk
+        .faults(|faults| faults.read_only_dir = Some("backups"));
+    assert_eq!(node.back_up().await.state(), BackupState::Failed);
+    assert!(node.has_sample("antiphon_backup_failed 1"));
+    node.disk.faults(|faults| faults.read_only_dir = None);
+    node.append_to_archive(0, b"archived").await;
+    node.back_up().await;
+    assert!(node.has_sample("antiphon_backup_failed 0"));
+
+    let is_piece = |path: &PathBuf| node.disk.content(path).unwrap().ends_with(b"archived");
+    node.disk
+        .corrupt(&node.stored().into_iter().find(is_piece).unwrap(), 3, &[1]);
+    let verify = v1::VerifyBackupRequest {
+        request_id: node.id(),
+        backup_id: String::new(),
+    };
+    node.call(verify).await.unwrap();
+    assert_eq!(
+        node.list().await[0].verification(),
+        VerificationState::Failed
+    );
+    assert!(node.has_sample("antiphon_backup_failed 1"));
+
+    // The next backup does not build on the damaged one.
+    node.world.files.lock().insert("lost", None);
+    let partial = node.back_up().await;
+    assert_eq!(partial.state(), BackupState::Complete);
+    assert!(partial.error.contains("2 attachments") && node.has_sample("antiphon_backup_failed 1"));
+    node.read(node.key()).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn schedule_waits_for_the_resume_and_keeps_the_last_backup_of_each_day() {
+    let node = Fixture::new();
+    let mut pause = Transaction::default();
+    pause.put(&OutboundPause {
+        backup_id: "old".to_owned(),
+    });
+    node.context
+        .store
+        .commit(CONTROL_GROUP, pause)
+        .await
+        .unwrap();
+    node.lead();
+    let scheduled = v1::BackupSettings {
+        interval_ms: 12 * HOUR_MS,
+        keep_last: 2,
+        keep_daily: 4,
+        ..settings()
+    };
+    node.configure(scheduled).await.unwrap();
+    node.clock.advance_ms(12 * HOUR_MS);
+    assert!(node.list().await.is_empty() && node.has_sample("antiphon_outbound_paused 1"));
+    node.call(v1::ResumeOutboundRequest {
+        request_id: node.id(),
+    })
+    .await
+    .unwrap();
+    assert_eq!(node.list().await.len(), 1);
+    for _ in 0..12 {
+        node.clock.advance_ms(12 * HOUR_MS);
+        node.list().await;
+    }
+    let kept = node.list().await;
+    let days = BTreeSet::from_iter(kept.iter().map(|it| &it.backup_id[..8]));
+    assert!(days.len() == 4 && kept.len() <= 5, "{kept:?}");
+    assert_eq!(
+        kept[0].started_wall_ms - kept[1].started_wall_ms,
+        12 * HOUR_MS
+    );
+    assert_eq!(node.sources().await.list().await.unwrap().len(), kept.len());
+}
+
+#[tokio::test(start_paused = true)]
+async fn restricted_cell_is_stored_only_within_its_sites() {
+    let shared = v1::Destination {
+        shared: true,
+        ..directory("/backups")
+    };
+    let mut settings = v1::BackupSettings {
+        destination: Some(shared),
+        ..settings()
+    };
+    let node = Fixture::with(settings.clone()).await;
+    *node.world.residency.lock() = Residency::restricted_to([SiteId::new("fra").unwrap()].into());
+    assert!(node.back_up().await.error.contains("must stay within fra"));
+    assert_eq!(
+        node.configure(settings.clone()).await,
+        Err(ErrorReason::NotAllowed)
+    );
+
+    settings.cells.push(v1::CellDestination {
+        cell: "c2".to_owned(),
+        destination: Some(directory("/europe")),
+    });
+    node.configure(settings).await.unwrap();
+    assert_eq!(node.back_up().await.parts[1].url, "/europe");
+    assert!(
+        !node
+            .stored()
+            .iter()
+            .any(|path| path.iter().any(|part| part == "c2"))
+    );
+    node.read(node.key()).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn invalid_settings_change_nothing() {
+    let node = Fixture::new();
+    let changes: [fn(&mut v1::BackupSettings); 7] = [
+        |it| it.destination = None,
+        |it| it.destination = Some(directory("relative")),
+        |it| it.destination = Some(directory("s3://bucket")),
+        |it| it.destination.get_or_insert_default().node = "mars-n1".to_owned(),
+        |it| it.interval_ms = 1,
+        |it| it.keep_last = 201,
+        |it| {
+            it.cells.push(v1::CellDestination {
+                cell: "c9".to_owned(),
+                destination: Some(directory("/c9")),
+            })
+        },
+    ];
+    for change in changes {
+        let mut invalid = settings();
+        change(&mut invalid);
+        assert_eq!(
+            node.configure(invalid).await,
+            Err(ErrorReason::FieldInvalid)
+        );
+    }
+    assert_eq!(
+        node.call(v1::GetBackupSettingsRequest {})
+            .await
+            .unwrap()
+            .revision,
+        0
+    );
+}

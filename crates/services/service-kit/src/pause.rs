@@ -1,0 +1,45 @@
+//! The switch that keeps a restored cluster from acting on the outside world.
+
+use records::{Key, Txn};
+
+use crate::{Entity, Store, Transaction};
+
+/// While this record exists in the control group, channels are not polled or probed, and
+/// [outbound timers](crate::Timer::is_outbound) do not fire.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct OutboundPause {
+    /// The backup that the cluster was restored from.
+    #[prost(string, tag = "1")]
+    pub backup_id: String,
+}
+
+impl OutboundPause {
+    /// The ID of the only record.
+    pub const ID: &str = "restore";
+
+    /// Returns a transaction that writes this record, whatever the quota.
+    pub fn to_txn(&self) -> Txn {
+        let mut writes = Transaction::default();
+        writes.put(self);
+        Txn {
+            quota_bytes: u64::MAX,
+            ..writes.txn
+        }
+    }
+}
+
+impl Entity for OutboundPause {
+    const KIND: &'static str = "outbound_pause";
+
+    fn id(&self) -> String {
+        Self::ID.to_owned()
+    }
+}
+
+impl Store {
+    /// Returns true if the local replica of the control group has an [`OutboundPause`].
+    pub fn is_outbound_paused(&self) -> bool {
+        let key = Key::new(OutboundPause::KIND, OutboundPause::ID);
+        self.local_control().0.get(&key).is_some()
+    }
+}

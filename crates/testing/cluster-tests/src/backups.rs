@@ -1,0 +1,279 @@
+//! Tests of backups, restores, and a single node that grows into three sites.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use attachments::v1::{CreateUploadRequest, GetDownloadRequest};
+use backup::v1::{self, BackupState};
+use backup::{BackupError, Sources, StoredBackup};
+use bootstrap::NodeError;
+use bytes::Bytes;
+use channel_simulator::v1 as simulator;
+use channels::v1::{ChannelSettings, SetChannelRequest};
+use client::Client;
+use client::api::{ListConversationsRequest, SearchArchiveRequest};
+use config::Config;
+use platform::{Env, memory};
+use server::dev::{DevOptions, SITES, config};
+use server::{InitOptions, Node, TimingProfile};
+use tokio::time::sleep;
+
+use crate::archiving::{SEAL_WAIT, close_at_intervals, evicted, message};
+use crate::attached_files::transfer;
+use crate::channel_failover::until;
+use crate::conversations::{client_of, formed_with, open_conversation_as, texts};
+use crate::dev_cluster::status_until;
+use crate::recover::{is_fully_replicated, options, start_and_wait_ready};
+
+const MAIL: &str = "mail-us";
+
+fn destination() -> v1::Destination {
+    v1::Destination {
+        url: "/backups".to_owned(),
+        shared: true,
+        ..Default::default()
+    }
+}
+
+async fn back_up(admin: &Client) -> v1::Backup {
+    let settings = v1::BackupSettings {
+        destination: Some(destination()),
+        encrypt: true,
+        ..Default::default()
+    };
+    let set = v1::SetBackupSettingsRequest {
+        settings: Some(settings),
+        ..Default::default()
+    };
+    admin.call(set).await.unwrap();
+    admin
+        .call(v1::CreateBackupRequest::default())
+        .await
+        .unwrap();
+    let finished = async || {
+        let mut backups = admin.call(v1::ListBackupsRequest {}).await.unwrap().backups;
+        backups
+            .pop()
+            .filter(|it| it.state() != BackupState::Running)
+    };
+    let backup = until("the backup finishes", finished).await;
+    assert_eq!(
+        (backup.state(), &*backup.error),
+        (BackupState::Complete, "")
+    );
+    backup
+}
+
+async fn newest_backup(env: &Env, node: &Node) -> StoredBackup {
+    let key = backup::RecoveryKey::first_of(node.cluster_key()).unwrap();
+    let sources = Sources::open(env, &[destination()], "").await.unwrap();
+    sources.backup(None, key).await.unwrap()
+}
+
+fn node_config(at: usize, data: &str) -> Config {
+    let mut config = config(&options(), at);
+    config.node.data_dir = format!("/cluster/{data}");
+    config
+}
+
+async fn join(env: &Env, member: &Node, at: usize, data: &str) -> Result<Node, NodeError> {
+    let mut config = node_config(at, data);
+    config.cluster.join = vec![member.addresses().peer.to_string()];
+    config.cluster.join_token = member.join_token(SITES[at].0);
+    start_and_wait_ready(env, config).await
+}
+
+/// Uploads a picture, and returns the request that downloads it, and its bytes.
+async fn upload(
+    env: &Env,
+    admin: &Client,
+    (address, id): (&str, &str),
+) -> (GetDownloadRequest, Bytes) {
+    let picture = Bytes::from([&b"\x89PNG\r\n\x1a\n"[..], &[7; 9_000]].concat());
+    let request = CreateUploadRequest {
+        conversation_id: id.to_owned(),
+        name: "parcel.png".to_owned(),
+        size_bytes: picture.len() as u64,
+    };
+    let path = admin.call(request).await.unwrap().path;
+    let stored = transfer(env, address, ("PUT", &path), picture.clone()).await;
+    let stored: serde_json::Value = serde_json::from_slice(&stored).unwrap();
+    let download = GetDownloadRequest {
+        conversation_id: id.to_owned(),
+        attachment_id: stored["id"].as_str().unwrap().to_owned(),
+    };
+    (download, picture)
+}
+
+#[tokio::test(start_paused = true)]
+async fn restored_cluster_has_the_archive_and_the_files_and_refuses_old_nodes() {
+    let env = memory::env(391);
+    let options = DevOptions {
+        one_cell: true,
+        profile: Some(TimingProfile::Global),
+        ..options()
+    };
+    let dev = formed_with(&env, options).await;
+    let admin = client_of(&env, &dev.api_addresses());
+    let closed = close_at_intervals(&admin, ["archived", "sealed", "lingering"]).await;
+    evicted(&dev, &closed[0]).await;
+    let open = open_conversation_as(&admin, "joe").await;
+    let (download, picture) = upload(&env, &admin, (&dev.api_addresses()[0], &open)).await;
+    assert!(back_up(&admin).await.parts[0].files >= 2);
+    admin
+        .customer()
+        .send(message(&open, "late", "too late"))
+        .await
+        .unwrap();
+    let backup = newest_backup(&env, &dev.nodes()[0]).await;
+    dev.shutdown().await;
+
+    let over_existing = server::restore((&node_config(1, "fra"), &env), &backup, &[1]).await;
+    assert!(matches!(over_existing, Err(BackupError::Io(_))));
+    let config = node_config(1, "fra-new");
+    server::restore((&config, &env), &backup, &[1])
+        .await
+        .unwrap();
+    let node = start_and_wait_ready(&env, config).await.unwrap();
+    assert!(node.cluster_key().active() > dev.nodes()[0].cluster_key().active());
+    let refused = join(&env, &node, 0, "sha").await.map(drop).unwrap_err();
+    assert!(
+        matches!(refused, NodeError::ClusterMismatch { .. }),
+        "{refused}"
+    );
+    let others = [
+        join(&env, &node, 0, "sha-new").await.unwrap(),
+        join(&env, &node, 2, "iad-new").await.unwrap(),
+    ];
+    // The remaining conversations are archived, and the file gets its second copy.
+    sleep(SEAL_WAIT).await;
+    status_until(&env, &node, is_fully_replicated).await;
+    node.kill().await;
+
+    let address = others[0].addresses().api.to_string();
+    let admin = client_of(&env, std::slice::from_ref(&address));
+    assert_eq!(texts(&admin, &open).await, ["hello"]);
+    for (id, text) in closed.iter().zip(["archived", "sealed", "lingering"]) {
+        assert_eq!(texts(&admin, id).await, ["hello", text]);
+    }
+    let found = admin
+        .call(SearchArchiveRequest::default())
+        .await
+        .unwrap()
+        .conversations;
+    assert_eq!(
+        found
+            .iter()
+            .filter(|it| closed.contains(&it.conversation_id))
+            .count(),
+        3
+    );
+    let path = admin.call(download).await.unwrap().path;
+    assert!(transfer(&env, &address, ("GET", &path), Bytes::new()).await == picture);
+    for other in others {
+        other.kill().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn restored_cluster_uses_no_channel_until_it_is_resumed() {
+    let (mut env, clock) = (memory::env(392), memory::ManualClock::default());
+    env.clock = Arc::new(clock.clone());
+    let dev = formed_with(&env, options()).await;
+    let admin = client_of(&env, &dev.api_addresses());
+    let settings = ChannelSettings {
+        adapter: channel_simulator::ADAPTER.to_owned(),
+        ..Default::default()
+    };
+    let set = SetChannelRequest {
+        account: MAIL.to_owned(),
+        settings: Some(settings),
+        ..Default::default()
+    };
+    admin.call(set).await.unwrap();
+    assert_eq!(back_up(&admin).await.parts.len(), 1 + SITES.len());
+    let backup = newest_backup(&env, &dev.nodes()[0]).await;
+    dev.shutdown().await;
+
+    // The simulated provider exists only in a development cluster, which reuses this directory.
+    let data = Some("/cluster/new".into());
+    server::restore((&node_config(0, "new/sha"), &env), &backup, &backup.cells())
+        .await
+        .unwrap();
+    let dev = formed_with(&env, DevOptions { data, ..options() }).await;
+    let admin = client_of(&env, &dev.api_addresses());
+    let write = simulator::SendSimulatedMessageRequest {
+        account: MAIL.to_owned(),
+        address: "ann@example.com".to_owned(),
+        text: "hello".to_owned(),
+        ..Default::default()
+    };
+    admin.call(write).await.unwrap();
+    let opened = async || {
+        admin
+            .call(ListConversationsRequest::default())
+            .await
+            .unwrap()
+            .conversations
+            .pop()
+    };
+    sleep(Duration::from_secs(30)).await;
+    assert_eq!(opened().await, None);
+    admin
+        .call(v1::ResumeOutboundRequest::default())
+        .await
+        .unwrap();
+    until("the mailbox is polled", opened).await;
+    dev.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn single_node_grows_into_three_sites_while_it_serves() {
+    let (env, config) = (memory::env(393), node_config(0, "sha"));
+    let single = InitOptions {
+        single_node: true,
+        routing_config: Some(codec::routing_toml::SAMPLE.to_owned()),
+        ..InitOptions::default()
+    };
+    server::init(&config, &env, single).await.unwrap();
+    let first = start_and_wait_ready(&env, config).await.unwrap();
+    let client = client_of(&env, &[first.addresses().api.to_string()]);
+    let id = open_conversation_as(&client, "ann").await;
+    let growing = async {
+        let others = [
+            join(&env, &first, 1, "fra").await.unwrap(),
+            join(&env, &first, 2, "iad").await.unwrap(),
+        ];
+        let has_all_cells = |status: &client::api::GetStatusResponse| {
+            is_fully_replicated(status) && status.groups.len() == 1 + SITES.len()
+        };
+        status_until(&env, &first, has_all_cells).await;
+        others
+    };
+    let mut sent = vec!["hello".to_owned()];
+    let chatting = async {
+        loop {
+            let text = sent.len().to_string();
+            sent.push(text.clone());
+            client
+                .customer()
+                .send(message(&id, &text, &text))
+                .await
+                .unwrap();
+            sleep(Duration::from_millis(250)).await;
+        }
+    };
+    let others = tokio::select! {
+        biased;
+        others = growing => others,
+        () = chatting => unreachable!(),
+    };
+    first.kill().await;
+    let client = client_of(&env, &[others[0].addresses().api.to_string()]);
+    // The last message may not have been acknowledged.
+    sent.pop();
+    assert!(texts(&client, &id).await.starts_with(&sent));
+    for other in others {
+        other.kill().await;
+    }
+}
