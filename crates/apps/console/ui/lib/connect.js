@@ -6,6 +6,7 @@ const PACKAGES = {
   AttachmentService: "attachments",
   AuditService: "audit",
   AuthService: "auth",
+  BackupService: "backup",
   CallbackService: "callbacks",
   ChannelService: "channels",
   ConfigEditorService: "console",
@@ -16,6 +17,7 @@ const PACKAGES = {
   EventService: "webhooks",
   HotlineService: "hotline",
   IncidentService: "incidents",
+  KeyService: "keys",
   SecretService: "auth",
   SimulatorService: "simulator",
   TeamChatService: "teamchat",
@@ -53,7 +55,7 @@ function headers(type, token) {
 
 /** Treats anything but the node's own refusal, such as a proxy's error page, as a network failure. @param {unknown} error */
 export function toApiError(error) {
-  return error instanceof ApiError ? error : new ApiError({ reason: "NETWORK", message: String(error) });
+  return error instanceof ApiError ? error : Object.assign(new ApiError({ reason: "NETWORK", message: String(error) }), { cause: error });
 }
 
 /** @param {Response} response */
@@ -69,15 +71,21 @@ async function failure(response) {
  * @returns {Promise<any>}
  */
 export async function unary(url, method, request, { token, timeoutMs, signal }) {
-  const timeout = AbortSignal.timeout(timeoutMs);
-  const response = await fetch(url + methodPath(method), {
-    method: "POST",
-    headers: { ...headers("application/json", token), "connect-timeout-ms": String(timeoutMs) },
-    body: JSON.stringify(request),
-    signal: signal ? AbortSignal.any([signal, timeout]) : timeout,
-  });
-  if (!response.ok) throw await failure(response);
-  return response.json();
+  // In Node 20, an `AbortSignal.timeout` inside `AbortSignal.any` can be garbage-collected before it fires.
+  const timeout = new AbortController();
+  const timer = setTimeout(() => timeout.abort(new Error(`no response within ${timeoutMs} ms`)), timeoutMs);
+  try {
+    const response = await fetch(url + methodPath(method), {
+      method: "POST",
+      headers: { ...headers("application/json", token), "connect-timeout-ms": String(timeoutMs) },
+      body: JSON.stringify(request),
+      signal: signal ? AbortSignal.any([signal, timeout.signal]) : timeout.signal,
+    });
+    if (!response.ok) throw await failure(response);
+    return await response.json();
+  } finally {
+    clearTimeout(timer);
+  }
 }
 
 /**

@@ -1,9 +1,11 @@
-// A page's connection to the cluster: calls and streams that retry, and fail over to another site.
+// A connection to the cluster: calls and streams that retry, and fail over to another site.
+//
+// The TypeScript SDK bundles this module and its imports, so they must also run in Node, without a DOM.
 //
 // Invariant: a retry sends the same request, so its request ID makes it take effect only once.
 
+import { computed, signal } from "../vendor/signals-core.js";
 import { ApiError, serverStream, toApiError, unary } from "./connect.js";
-import { computed, signal } from "./preact.js";
 
 /** The reasons for which another site may succeed. */
 const FAILOVER_REASONS = new Set(["NETWORK", "NODE_DRAINING", "NOT_LEADER", "QUORUM_LOST", "OUTCOME_UNKNOWN", "SPOOLED", "CLUSTER_FORMING"]);
@@ -49,12 +51,13 @@ export class Connection {
   /** The latest description of the cluster. */
   info = signal(/** @type {webConsole.GetConsoleInfoResponse | undefined} */ (undefined));
   /** The origin to which requests go. */
-  url = signal(location.origin);
+  url = signal("");
   /** When a node last answered, in milliseconds since the Unix epoch. */
   lastContactMs = Date.now();
   /** How far the cluster's clock is ahead of the browser's. */
   clockOffsetMs = 0;
 
+  #seeds;
   #unreachable = signal(false);
   #brokenStreams = signal(0);
   /** The node of each open stream. @type {Map<AbortController, string>} */
@@ -71,25 +74,33 @@ export class Connection {
     return exact ?? info?.endpoints.find(({ site }) => site === info.site);
   });
 
-  /** Learns the other sites' addresses, and keeps checking that the current node answers. */
-  async start() {
-    await this.#probe();
+  /** @param {string[]} seeds The origins that are known before a node has answered. Requests start at the first. */
+  constructor(seeds = [location.origin]) {
+    this.#seeds = seeds;
+    this.url.value = seeds[0] ?? "";
+  }
+
+  /** Learns the other sites' addresses, and checks that the current node answers until `signal` fires. @param {AbortSignal} [signal] */
+  async start(signal) {
+    await this.#probe(signal);
     void (async () => {
       for (;;) {
-        await sleep(PROBE_INTERVAL_MS);
+        await sleep(PROBE_INTERVAL_MS, signal);
+        if (signal?.aborted) return;
         // A stream stays at its node when requests move to another.
         for (const [stream, url] of this.#streams) {
           if (url === this.url.peek()) continue;
-          unary(url, "ConsoleService/GetConsoleInfo", {}, { token: "", timeoutMs: ATTEMPT_MS })
+          unary(url, "ConsoleService/GetConsoleInfo", {}, { token: "", timeoutMs: ATTEMPT_MS, signal })
             .catch((error) => error instanceof ApiError || stream.abort());
         }
-        await this.#probe();
+        await this.#probe(signal);
       }
     })();
   }
 
-  async #probe() {
-    const options = { patienceMs: Infinity, anonymous: true, timeoutMs: 4_000 };
+  /** @param {AbortSignal} [signal] */
+  async #probe(signal) {
+    const options = { signal, patienceMs: Infinity, anonymous: true, timeoutMs: 4_000 };
     const info = await this.call("ConsoleService/GetConsoleInfo", {}, options).catch(() => undefined);
     if (!info) return;
     this.clockOffsetMs = Number(info.wallMs) - Date.now();
@@ -243,14 +254,16 @@ export class Connection {
   }
 
   #moveOn() {
-    const endpoints = this.info.peek()?.endpoints ?? [];
-    const urls = [...new Set([...endpoints.map(({ url }) => url), location.origin])];
+    // A token that was meant for TLS is never sent in plain text.
+    const scheme = this.#seeds.every((url) => url.startsWith("https:")) ? "https:" : "";
+    const learned = this.info.peek()?.endpoints.map(({ url }) => url).filter((url) => url.startsWith(scheme)) ?? [];
+    const urls = [...new Set([...learned, ...this.#seeds])];
     const next = urls.indexOf(this.url.peek()) + 1;
     const inTurn = [...urls.slice(next), ...urls.slice(0, next)].filter((url) => url !== this.url.peek());
     const isPromising = (/** @type {string} */ url) => Date.now() - (this.#failedMs.get(url) ?? 0) > AVOID_MS;
-    this.url.value = inTurn.find(isPromising) ?? inTurn[0] ?? location.origin;
+    this.url.value = inTurn.find(isPromising) ?? inTurn[0] ?? this.url.peek();
   }
 }
 
-/** The page's connection. */
-export const connection = new Connection();
+/** The page's connection. The annotation lets the SDK's bundler omit it. */
+export const connection = /* @__PURE__ */ new Connection();

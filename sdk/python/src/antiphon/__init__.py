@@ -1,0 +1,28 @@
+"""The Python client for the Antiphon contact center.
+
+Start with `Client`, or with `AsyncClient` for asyncio. `api` has the types of all requests and
+responses, and `webhooks` verifies deliveries.
+"""
+
+from . import api, webhooks
+from ._agent import AgentSession, AsyncAgentSession
+from ._chat import AsyncChat, Chat
+from ._client import AsyncClient, Client
+from ._connection import Options
+from ._errors import AntiphonError
+from ._stream import AsyncStream, Stream
+
+__all__ = [
+    "AgentSession",
+    "AntiphonError",
+    "AsyncAgentSession",
+    "AsyncChat",
+    "AsyncClient",
+    "AsyncStream",
+    "Chat",
+    "Client",
+    "Options",
+    "Stream",
+    "api",
+    "webhooks",
+]

@@ -1,0 +1,121 @@
+"""Single requests in the Connect protocol with JSON bodies. Retries are in `_connection`."""
+
+import asyncio
+import json
+import ssl
+import struct
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
+
+import httpx
+
+from ._errors import AntiphonError
+from ._model import Json
+
+# The flags and the length that precede each message of a stream.
+ENVELOPE = struct.Struct(">BI")
+END_STREAM = 2
+# Enough for a TCP handshake with another continent that loses a packet.
+CONNECT_TIMEOUT = 2.0
+
+
+class Transport:
+    def __init__(self, ca_file: str | None) -> None:
+        self._http = httpx.AsyncClient(
+            verify=ssl.create_default_context(cafile=ca_file),
+            timeout=httpx.Timeout(None, connect=CONNECT_TIMEOUT),
+            # Each stream occupies a connection, so a limit would let streams block calls.
+            limits=httpx.Limits(max_connections=None, max_keepalive_connections=20),
+        )
+
+    async def close(self) -> None:
+        await self._http.aclose()
+
+    async def unary(self, url: str, path: str, token: str, request: Json, timeout: float) -> Json:
+        headers = _headers("application/json", token)
+        headers["connect-timeout-ms"] = str(round(timeout * 1000))
+        body = json.dumps(request)
+        with _network_errors(url):
+            async with asyncio.timeout(timeout):
+                response = await self._http.post(f"{url}/{path}", headers=headers, content=body)
+            _check_status(response)
+            result: Json = response.json()
+            return result
+
+    async def stream(
+        self, url: str, path: str, token: str, request: Json, on: Callable[[Json], Awaitable[bool]]
+    ) -> None:
+        """Sends one request, and passes each response to `on` until it returns false."""
+        headers = _headers("application/connect+json", token)
+        body = json.dumps(request).encode()
+        body = ENVELOPE.pack(0, len(body)) + body
+        with _network_errors(url):
+            async with self._http.stream(
+                "POST", f"{url}/{path}", headers=headers, content=body
+            ) as response:
+                if not response.is_success:
+                    await response.aread()
+                    _check_status(response)
+                buffer = bytearray()
+                async for chunk in response.aiter_bytes():
+                    buffer += chunk
+                    for flags, message in _take_messages(buffer):
+                        if flags & END_STREAM:
+                            if "error" in message:
+                                raise parse_error(message["error"])
+                        elif not await on(message):
+                            return
+        raise AntiphonError("NETWORK", f"{url} closed the stream")
+
+
+def parse_error(body: Json) -> AntiphonError:
+    """Converts a Connect error, a `Refusal` or a `StreamEnded`."""
+    code = body.get("code", "internal")
+    is_transient = code in ("unavailable", "deadline_exceeded", "canceled")
+    return AntiphonError(
+        body.get("reason") or ("NETWORK" if is_transient else code.upper()),
+        body.get("message", "the server ended the stream"),
+        body.get("metadata"),
+        int(body.get("retryAfterMs", 0)) / 1000,
+        body.get("customerText", ""),
+    )
+
+
+def _take_messages(buffer: bytearray) -> Iterator[tuple[int, Json]]:
+    """Removes the complete messages from the buffer, and yields them with their flags."""
+    while len(buffer) >= ENVELOPE.size:
+        flags, length = ENVELOPE.unpack_from(buffer)
+        end = ENVELOPE.size + length
+        if len(buffer) < end:
+            return
+        message = json.loads(buffer[ENVELOPE.size : end])
+        del buffer[:end]
+        yield flags, message
+
+
+def _headers(content_type: str, token: str) -> dict[str, str]:
+    authorization = {"authorization": f"Bearer {token.strip()}"} if token else {}
+    return {"content-type": content_type, **authorization}
+
+
+def _check_status(response: httpx.Response) -> None:
+    if response.is_success:
+        return
+    if response.headers.get("content-type", "").startswith("application/json"):
+        body = response.json()
+        if isinstance(body, dict) and isinstance(body.get("code"), str):
+            raise parse_error(body)
+    # The response is not from a node. A proxy reports a node that is down with a 5xx status.
+    reason = "NETWORK" if response.is_server_error else "HTTP_ERROR"
+    raise AntiphonError(reason, f"{response.url} returned HTTP {response.status_code}")
+
+
+@contextmanager
+def _network_errors(url: str) -> Iterator[None]:
+    try:
+        yield
+    except (httpx.RequestError, OSError, json.JSONDecodeError) as cause:
+        detail = str(cause) or type(cause).__name__
+        error = AntiphonError("NETWORK", f"no valid response from {url} ({detail})")
+        error.outcome_unknown = not isinstance(cause, httpx.ConnectError | httpx.ConnectTimeout)
+        raise error from cause

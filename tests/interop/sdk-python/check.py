@@ -1,0 +1,204 @@
+"""Tests the installed SDK against three real nodes. The last test kills one of them."""
+
+import asyncio
+import os
+import re
+import signal
+import socket
+import subprocess
+import sys
+import threading
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import httpx
+
+from antiphon import AntiphonError, AsyncClient, Client, api
+
+ROOT = Path(__file__).resolve().parents[3]
+TOKEN, HOME, OTHER = (os.environ[it] for it in ("ANTIPHON_TOKEN", "HOME_URL", "OTHER_URL"))
+DIALOGUE = [
+    "Bob: Can I change my flight?",
+    "Grace Miller: Of course. What is your booking number?",
+    "Bob: It is AB1234.",
+    "Grace Miller: Thank you. I have changed your flight.",
+]
+# The customers send this many messages each. The site is killed after a third of them.
+MESSAGES = [str(number) for number in range(60)]
+
+
+def python(*arguments: str) -> list[str]:
+    return subprocess.check_output([sys.executable, *arguments], text=True, timeout=60).splitlines()
+
+
+class Basics(unittest.TestCase):
+    def setUp(self) -> None:
+        self.admin = self.enterContext(Client(HOME, TOKEN))
+
+    def start_example(self, name: str, argument: str, **env: str) -> subprocess.Popen[str]:
+        command = [sys.executable, str(ROOT / "sdk/python/examples" / name), argument]
+        process = subprocess.Popen(command, env=os.environ | env, stdout=subprocess.PIPE, text=True)
+        self.enterContext(process)
+        self.addCleanup(process.terminate)
+        return process
+
+    def test_the_examples_and_the_first_chats_in_the_documentation(self) -> None:
+        with socket.create_server(("127.0.0.1", 0)) as unused:
+            port = str(unused.getsockname()[1])
+        url = f"http://127.0.0.1:{port}"
+        added = self.admin.webhook.add_webhook(url=url, event_types=["conversation.closed"])
+        receiver = self.start_example("webhook_receiver.py", port, WEBHOOK_SECRET=added.secret)
+        agent = self.start_example("agent.py", OTHER)
+        assert receiver.stdout and agent.stdout
+        self.assertIn("listening", receiver.stdout.readline())
+        self.assertEqual(httpx.post(url, content="{}").status_code, 400)
+
+        self.assertEqual(python(str(ROOT / "sdk/python/examples/customer.py"), HOME), DIALOGUE)
+        accepted = {agent.stdout.readline().split()[1]}
+        for page in "sdk/python/README.md", "docs/how-to/first-chat-python.md":
+            code = re.findall(r"```python\n(.*?)```", (ROOT / page).read_text(), re.DOTALL)[0]
+            self.assertLessEqual(len(code.splitlines()), 10)
+            self.assertEqual(python("-c", code.replace("http://127.0.0.1:7400", HOME)), DIALOGUE)
+            accepted.add(agent.stdout.readline().split()[1])
+        while accepted:
+            event_type, subject = receiver.stdout.readline().split()
+            self.assertEqual(event_type, "conversation.closed")
+            accepted.discard(subject)
+        agent.send_signal(signal.SIGINT)
+        self.assertEqual(agent.wait(), 0)
+
+    def test_a_closed_chat_can_be_read_from_any_cursor(self) -> None:
+        visitor = self.admin.as_visitor("web-us")
+        chat = visitor.open_chat(text="你好")
+        sent = chat.send("again", request_id="mine")
+        self.assertEqual(chat.send("again", request_id="mine").sequence, sent.sequence)
+        chat.close()
+        last = max(event.item.sequence for event in chat if event.item)
+        for cursor, texts in (0, ["你好", "again"]), (1, ["again"]), (last, []):
+            resumed = visitor.resume_chat(chat.conversation_id, cursor)
+            self.assertEqual([message.text for message in resumed.messages()], texts)
+
+    def test_refusals_have_reasons(self) -> None:
+        stranger = self.admin.with_token("wrong")
+        self.assertRaisesRegex(AntiphonError, "UNAUTHENTICATED", stranger.cluster.get_status)
+        self.assertRaisesRegex(AntiphonError, "UNAUTHENTICATED", stranger.log_in, "grace-miller")
+        self.assertRaisesRegex(AntiphonError, "AGENT_NOT_FOUND", self.admin.log_in, "unknown")
+        self.assertRaisesRegex(AntiphonError, "NOT_FOUND", self.admin.resume_chat, "c1-999999")
+
+    def test_other_services(self) -> None:
+        self.assertIn("travel-en", [it.queue for it in self.admin.supervisor.list_queues().queues])
+        with self.admin.supervisor.watch_realtime_stats(interval_ms=250) as stream:
+            self.assertTrue(next(stream).stats)
+
+    def test_an_agent_declines_an_offer_and_changes_status(self) -> None:
+        session = self.admin.log_in("hannah-cole", ready=False)
+        chat = self.admin.open_chat(account="web-us", customer="jo", queue="travel-en", text="Hi")
+        session.set_status(True)
+        session.decline(next(event.offer for event in session if event.offer))
+        ended = next(event.offer_ended for event in session if event.offer_ended)
+        self.assertEqual(ended.outcome, "OUTCOME_DECLINED")
+        chat.close()
+        session.log_out()
+
+
+class Record:
+    """What both sides of a chat received. The agent echoes each of the customer's messages."""
+
+    def __init__(self) -> None:
+        self.customer: list[api.CustomerTranscriptItem] = []
+        self.agent: list[str] = []
+        self.under_way = threading.Event()
+        self.conversation_id = ""
+        self.final_urls: list[str] = []
+
+    def customer_text(self, event: api.AgentSessionResponse) -> str | None:
+        message = event.item.item.message if event.item else None
+        if not message or message.author.kind != "KIND_CUSTOMER":
+            return None
+        self.agent.append(message.text)
+        if len(self.agent) == len(MESSAGES) // 3:
+            self.under_way.set()
+        return message.text
+
+
+def blocking_chat(record: Record, killed: threading.Event) -> None:
+    def serve() -> None:
+        for event in session:
+            if event.offer:
+                session.accept(event.offer)
+            elif text := record.customer_text(event):
+                session.reply(chat.conversation_id, text)
+                if text == MESSAGES[-1]:
+                    return session.close_conversation(chat.conversation_id)
+
+    def send(texts: list[str]) -> None:
+        for text in texts:
+            if text == MESSAGES[-10]:
+                killed.wait()
+            chat.send(text)
+
+    # Each client is given only the doomed site, and has to learn the others.
+    with ThreadPoolExecutor() as pool, Client(HOME) as client, Client(HOME, TOKEN) as desk:
+        session = desk.log_in("daniel-kim")
+        chat = client.as_visitor("web-us").open_chat(language="en", topics=["movies"], text="0")
+        record.conversation_id = chat.conversation_id
+        for future in pool.submit(serve), pool.submit(send, MESSAGES[1:]):
+            future.result()
+        record.customer = [event.item for event in chat if event.item]
+        record.final_urls = [client.url, desk.url]
+
+
+async def asyncio_chat(record: Record, killed: threading.Event) -> None:
+    async def serve() -> None:
+        async for event in session:
+            if event.offer:
+                await session.accept(event.offer)
+            elif text := record.customer_text(event):
+                await session.reply(chat.conversation_id, text)
+                if text == MESSAGES[-1]:
+                    return await session.close_conversation(chat.conversation_id)
+
+    async def send(texts: list[str]) -> None:
+        for text in texts:
+            if text == MESSAGES[-10]:
+                await asyncio.to_thread(killed.wait)
+            await chat.send(text)
+
+    async with AsyncClient(HOME) as client, AsyncClient(HOME, TOKEN) as desk:
+        session = await desk.log_in("kevin-zhou")
+        visitor = await client.as_visitor("web-us")
+        chat = await visitor.open_chat(language="en", topics=["flights"], text="0")
+        record.conversation_id = chat.conversation_id
+        await asyncio.gather(serve(), send(MESSAGES[1:]))
+        record.customer = [event.item async for event in chat if event.item]
+        record.final_urls = [client.url, desk.url]
+
+
+class KilledSite(unittest.TestCase):
+    def test_chats_lose_and_duplicate_nothing(self) -> None:
+        records, killed = {"blocking": Record(), "asyncio": Record()}, threading.Event()
+        with ThreadPoolExecutor() as pool:
+            first = pool.submit(blocking_chat, records["blocking"], killed)
+            second = pool.submit(asyncio.run, asyncio_chat(records["asyncio"], killed))
+            were_under_way = all(record.under_way.wait(60) for record in records.values())
+            os.kill(int(os.environ["HOME_PID"]), signal.SIGKILL)
+            killed.set()
+            first.result()
+            second.result()
+        self.assertTrue(were_under_way)
+        admin = self.enterContext(Client(OTHER, TOKEN))
+        for name, record in records.items():
+            with self.subTest(name):
+                stored = admin.conversation.get_transcript(conversation_id=record.conversation_id)
+                self.assertEqual(record.customer, stored.items)
+                messages = [item.message for item in stored.items if item.message]
+                for kind in "KIND_CUSTOMER", "KIND_AGENT":
+                    texts = [it.text for it in messages if it.author.kind == kind]
+                    self.assertEqual(texts, MESSAGES)
+                self.assertEqual(record.agent, MESSAGES)
+                self.assertNotIn(HOME, record.final_urls)
+
+
+if __name__ == "__main__":
+    unittest.main(defaultTest=["Basics", "KilledSite"])
