@@ -4,7 +4,6 @@
 //! agents of `load` answer them. At the end of a run, `audit` compares the provider's log with the
 //! transcripts.
 
-mod admin;
 mod audit;
 mod provider;
 
@@ -25,11 +24,11 @@ use testkit::cluster::LocalCluster;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use crate::admin::{Admin, PATIENCE, POLL_INTERVAL, items, run_all, settle};
 use crate::load::LoadGenerator;
 use crate::network::TestNetwork;
 use crate::report::ScenarioReport;
 use crate::scenario::{Channels, FaultAction, Scenario};
-use admin::{Admin, PATIENCE, POLL_INTERVAL, items, run_all, settle};
 use audit::{Findings, Line, Outage, Snapshot};
 use provider::{Logged, Provider};
 
@@ -106,9 +105,13 @@ impl ChannelLoad {
         load: &LoadGenerator,
     ) -> anyhow::Result<Self> {
         let (env, nodes) = (network.observer.env(), cluster.addresses());
-        let http = outbound::http::client(env, ("", "")).await?.build()?;
+        let admin = Admin::new(env, cluster).await?;
         let starting = Provider::start(
-            (env.clone(), load.shared().checker.clone(), http.clone()),
+            (
+                env.clone(),
+                load.shared().checker.clone(),
+                admin.http.clone(),
+            ),
             network.observer_ip(),
             nodes.clone(),
             Duration::from_millis(settings.answer_ms),
@@ -124,12 +127,7 @@ impl ChannelLoad {
         let who = ("auditor", ClientProfile::Standard);
         let mut this = Self {
             reader: ClientCtx::new(env, &nodes, load.shared(), who),
-            admin: Admin {
-                env: env.clone(),
-                http,
-                nodes,
-                token: cluster.token.clone(),
-            },
+            admin,
             provider,
             customers: (0..count).map(customer).collect(),
             phase: watch::Sender::new(Phase::Steady),

@@ -150,6 +150,9 @@ impl<'g> FaultInjector<'g> {
             }
             // These are operator commands, not faults. See `run::operator`.
             FaultAction::Drain { .. } | FaultAction::Resume { .. } => Ok(()),
+            // See `run::upgrade` and `run::restore`.
+            _ if action.is_upgrade_step() => Ok(()),
+            FaultAction::BackUp => Ok(()),
             // The load generator runs the flood.
             FaultAction::Flood { .. } => Ok(()),
             // See `channels`.
@@ -317,6 +320,10 @@ impl<'g> FaultInjector<'g> {
             FaultAction::Remove { node } => format!("removed: {}", names(node)),
             FaultAction::Drain { node } => format!("draining: {}", names(node)),
             FaultAction::Resume { node } => format!("resuming: {}", names(node)),
+            FaultAction::Upgrade { node } => format!("upgraded: {}", names(node)),
+            FaultAction::RollBack { node, .. } => format!("rollback ended: {}", names(node)),
+            FaultAction::Finalize { .. } => "attempt to finalize ended".to_owned(),
+            FaultAction::BackUp => "backup complete".to_owned(),
             FaultAction::Freeze { node } => format!("frozen: {}", names(node)),
             FaultAction::Thaw {
                 node: NodeSelector::All,

@@ -13,6 +13,7 @@
 //! Faults that do not need a real machine are tested in `sim`. The invariants are defined in
 //! `sim::invariants` and by `antiphon verify`.
 
+mod admin;
 pub mod channels;
 pub mod client_runtime;
 pub mod damage;

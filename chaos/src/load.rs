@@ -39,6 +39,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The offer timeout in seconds. It is long, like the other timeouts here, so that first offers do
 /// not expire.
 const OFFER_S: u64 = 60;
+/// The capacity units that one conversation uses.
+pub const CONVERSATION_UNITS: usize = 25;
 
 /// The dialogue scripts and control signals that all clients of a run share.
 #[derive(Clone)]
@@ -66,7 +68,7 @@ pub struct LoadGenerator {
 /// Returns the routing configuration for a scenario, as TOML.
 pub fn routing_config(scenario: &Scenario) -> String {
     let sites: Vec<&str> = scenario.sites.iter().map(String::as_str).collect();
-    let capacity = scenario.load.per_agent * 25;
+    let capacity = scenario.load.per_agent * CONVERSATION_UNITS;
     let queued = scenario.load.waiting + scenario.load.abandoning;
     let config = render_routing_config(&RoutingParams {
         sites: &sites,

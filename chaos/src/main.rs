@@ -63,6 +63,10 @@ struct RunArgs {
     /// The server binary to test. Defaults to `antiphon` in the same directory as this program.
     #[arg(long, value_name = "PATH")]
     antiphon: Option<PathBuf>,
+    /// An older server binary, from which `rolling-upgrade` starts. Without it, that scenario is
+    /// skipped.
+    #[arg(long, value_name = "PATH")]
+    old_antiphon: Option<PathBuf>,
     /// Files with the dialogues that clients send. Defaults to the sample in tests/data.
     #[arg(long, value_name = "FILE", num_args = 1..)]
     dialogues: Vec<PathBuf>,
@@ -143,6 +147,9 @@ fn run_all(scenarios: Vec<Scenario>, args: &RunArgs) -> anyhow::Result<ExitCode>
         None => std::env::current_exe()?.with_file_name("antiphon"),
     };
     check_binary(&antiphon)?;
+    let old_antiphon = args.old_antiphon.as_ref().map(|path| {
+        std::fs::canonicalize(path).with_context(|| format!("cannot find {}", path.display()))
+    });
     wan::remove_stale();
     machine::remove_stale();
     let no_wan_reason = match args.process_level {
@@ -154,6 +161,7 @@ fn run_all(scenarios: Vec<Scenario>, args: &RunArgs) -> anyhow::Result<ExitCode>
     }
     let options = Options {
         antiphon: std::fs::canonicalize(antiphon)?,
+        old_antiphon: old_antiphon.transpose()?,
         dialogues: load::read(&args.dialogues)?,
         use_namespaces: no_wan_reason.is_none(),
     };
@@ -216,7 +224,7 @@ async fn run_one(
         "== row {} {}: {}",
         scenario.row, scenario.name, scenario.description
     );
-    if let Some(why) = missing_prerequisite(scenario, no_wan_reason) {
+    if let Some(why) = missing_prerequisite(scenario, options, no_wan_reason) {
         return Ok(ScenarioReport::skipped(scenario, why));
     }
     let mut ran = match run(scenario, options).await {
@@ -250,13 +258,21 @@ async fn run_one(
 }
 
 /// Returns the prerequisite of the scenario that this machine lacks, if any.
-fn missing_prerequisite(scenario: &Scenario, no_wan_reason: Option<&str>) -> Option<String> {
+fn missing_prerequisite(
+    scenario: &Scenario,
+    options: &Options,
+    no_wan_reason: Option<&str>,
+) -> Option<String> {
     scenario.needs.iter().find_map(|need| match need {
         Prerequisite::Namespaces => {
             no_wan_reason.map(|why| format!("requires network namespaces: {why}"))
         }
         Prerequisite::Mount => chaos::disk::missing_prerequisite(),
         Prerequisite::Compiler => chaos::shim::missing_prerequisite(),
+        Prerequisite::OldBinary => {
+            let is_missing = options.old_antiphon.is_none();
+            is_missing.then(|| "requires --old-antiphon".to_owned())
+        }
     })
 }
 

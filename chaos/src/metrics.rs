@@ -55,6 +55,7 @@ pub const METRIC_NAMES: &[&str] = &[
     "agents_changed",
     "replies_reordered",
     "repeated_max",
+    "not_restored",
 ];
 
 /// The client name in the call history for the reads that fetch every conversation from every node

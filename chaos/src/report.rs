@@ -101,6 +101,9 @@ pub struct ScenarioReport {
     /// The worst deviation, in percent, from the configured time after which a disconnected
     /// customer's conversation is abandoned.
     pub abandon_timeout_error_percent: Option<f64>,
+    /// Number of transcript items, customer records and attachments that were acknowledged before a
+    /// backup began, and are missing or different after its restore.
+    pub not_restored: Option<usize>,
     /// The metrics of a channel scenario. In JSON, they are keys of the report itself.
     #[serde(flatten)]
     pub channels: Option<ChannelMetrics>,
@@ -201,6 +204,7 @@ impl ScenarioReport {
             "calls_failed_percent" => self.calls_failed_percent,
             "unaffected_p99_ratio" => self.unaffected_p99_ratio,
             "abandon_timeout_error_percent" => self.abandon_timeout_error_percent,
+            "not_restored" => self.not_restored.and_then(count),
             "detected_ms" => channels?.detected_ms,
             "moved" => count(channels?.moved),
             "misrouted" => count(channels?.misrouted),

@@ -5,6 +5,8 @@
 //! in `faults` and measurements in `metrics`.
 
 mod operator;
+mod restore;
+mod upgrade;
 mod verify;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,7 +32,9 @@ use crate::monitor::{ClusterMonitor, ReplicaProgress};
 use crate::network::TestNetwork;
 use crate::plot::TimelineEvent;
 use crate::report::{ScenarioReport, clients};
-use crate::scenario::{Fault, FaultAction, Scenario};
+use crate::scenario::{Fault, FaultAction, Prerequisite, Scenario};
+use restore::BackupRun;
+use upgrade::UpgradeProgress;
 
 /// Maximum time to wait for all nodes to become healthy after the faults.
 const CONVERGE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -46,10 +50,19 @@ const VOTERS_WITH_TWO_NODES: usize = 5;
 pub struct Options {
     /// The path of the server binary under test.
     pub antiphon: PathBuf,
+    /// The path of an older server binary, for the scenarios that upgrade from it.
+    pub old_antiphon: Option<PathBuf>,
     /// The dialogues that clients send.
     pub dialogues: Dialogues,
     /// Whether to run nodes and clients in separate network namespaces with a simulated WAN.
     pub use_namespaces: bool,
+}
+
+impl Options {
+    fn old_binary(&self) -> anyhow::Result<&Path> {
+        let binary = self.old_antiphon.as_deref();
+        binary.context("this scenario requires --old-antiphon")
+    }
 }
 
 /// The output of a run.
@@ -112,6 +125,9 @@ pub async fn run(scenario: &Scenario, options: &Options) -> anyhow::Result<RunOu
     let machines = machine::create_all(scenario, dir.path())?;
     let mut scenario_run =
         ScenarioRun::start(scenario, options, (&network, machines, dir.path())).await?;
+    if scenario.actions().any(|it| *it == FaultAction::BackUp) {
+        scenario_run.prepare_backup(dir.path()).await?;
+    }
     let (lasted_us, converged) = scenario_run.inject_faults().await?;
     if let Some(channels) = &mut scenario_run.channels {
         channels.stop().await?;
@@ -124,6 +140,7 @@ pub async fn run(scenario: &Scenario, options: &Options) -> anyhow::Result<RunOu
         scenario_run.record_event("transcripts compared with the provider's log".to_owned());
     }
     scenario_run.read_back().await;
+    scenario_run.destroy_and_restore().await;
     scenario_run.verify_replicas().await;
     let mut output = scenario_run.finish(lasted_us).await;
     output.logs.extend(provider_log);
@@ -140,6 +157,9 @@ struct ScenarioRun<'r> {
     load: LoadGenerator,
     /// The provider and its customers, in a channel scenario.
     channels: Option<ChannelLoad>,
+    /// The backup and the data that it must contain, in a scenario that creates one.
+    backup: Option<BackupRun>,
+    upgrade: UpgradeProgress,
     monitor: ClusterMonitor,
     timeline: RunTimeline,
     /// When the last round's faults were reverted, and the recovery that was observed by the end of
@@ -171,7 +191,11 @@ impl<'r> ScenarioRun<'r> {
             one_cell: false,
             routing_config: Some(config_path),
         };
-        let cluster = LocalCluster::start(&options.antiphon, dir, &setup).await?;
+        let binary = match scenario.needs.contains(&Prerequisite::OldBinary) {
+            true => options.old_binary()?,
+            false => &options.antiphon,
+        };
+        let cluster = LocalCluster::start(binary, dir, &setup).await?;
         if scenario.nodes > 1 {
             wait_for_five_voters(&cluster, &scenario.cell()).await?;
         }
@@ -192,6 +216,8 @@ impl<'r> ScenarioRun<'r> {
             checker,
             load,
             channels: None,
+            backup: None,
+            upgrade: UpgradeProgress::default(),
             monitor,
             timeline: RunTimeline::new(scenario),
             healing: None,
@@ -256,6 +282,10 @@ impl<'r> ScenarioRun<'r> {
             let at_us = self.checker.now_us();
             self.injector.apply(&fault.what, roles).await?;
             self.operate(&fault.what, roles).await;
+            self.upgrade_step(&fault.what, roles).await?;
+            if fault.what == FaultAction::BackUp {
+                self.back_up().await?;
+            }
             self.flood(&fault.what, roles).await?;
             if let Some(channels) = &mut self.channels {
                 let targets = fault.what.targets().into_iter();
@@ -621,6 +651,14 @@ impl<'r> ScenarioRun<'r> {
         let violations = self.checker.violations();
         let seen = violations.iter().map(|violation| violation.to_string());
         self.report.violation_details.extend(seen);
+    }
+
+    /// Adds `result` to the report, as a passed check or as a violation.
+    fn record_check(&mut self, has_passed: bool, result: String) {
+        match has_passed {
+            true => self.report.checks_passed.push(result),
+            false => self.report.violation_details.push(result),
+        }
     }
 
     fn record_event(&mut self, label: String) {

@@ -55,11 +55,13 @@ pub(crate) const BUILT_IN: &[(&str, &str)] = embed![
     "node-replaced",
     "site-replaced",
     "node-added",
+    "rolling-upgrade",
     "channel-down",
     "channel-egress-cut",
     "channel-leader-killed",
     "client-flood",
     "low-bandwidth",
+    "restore-from-backup",
     "mixed-faults",
     "mixed-faults-wan",
 ];
@@ -145,6 +147,8 @@ pub enum Prerequisite {
     Compiler,
     /// Mounting file systems, which requires root.
     Mount,
+    /// An older server binary, with which the cluster starts.
+    OldBinary,
 }
 
 /// The simulated network: one-way delays in milliseconds and bandwidth limits.
@@ -341,6 +345,11 @@ impl Scenario {
             "`nodes` must be between 1 and {NODES_MAX}"
         );
         self.validate_channels()?;
+        ensure!(
+            self.needs.contains(&Prerequisite::OldBinary)
+                || !self.actions().any(FaultAction::is_upgrade_step),
+            "an upgrade step needs `old_binary`"
+        );
         let seats = self.agents_signed_in() * self.load.per_agent;
         let talking = self.load.active + self.load.sticky + self.load.short_lived;
         let queued = self.load.waiting + self.load.abandoning;
@@ -395,9 +404,14 @@ impl Scenario {
         Ok(())
     }
 
-    fn validate_channels(&self) -> anyhow::Result<()> {
+    /// Returns the actions of all fault schedules.
+    pub fn actions(&self) -> impl Iterator<Item = &FaultAction> {
         let scheduled = self.schedules.iter().flat_map(|schedule| &schedule.faults);
-        let mut actions = scheduled.chain(&self.faults).map(|fault| &fault.what);
+        scheduled.chain(&self.faults).map(|fault| &fault.what)
+    }
+
+    fn validate_channels(&self) -> anyhow::Result<()> {
+        let mut actions = self.actions();
         let Some(channels) = &self.channels else {
             let has_provider_fault = actions.any(FaultAction::is_for_provider);
             ensure!(!has_provider_fault, "a provider fault needs `[channels]`");

@@ -191,3 +191,9 @@ fn provider_fault_requires_a_provider() {
     let refused = parse_modified("do = \"kill\"", "do = \"cut_provider\"").unwrap_err();
     assert!(format!("{refused:#}").contains("needs `[channels]`"));
 }
+
+#[test]
+fn upgrade_requires_an_old_binary() {
+    let refused = parse_modified("do = \"kill\"", "do = \"upgrade\"").unwrap_err();
+    assert!(format!("{refused:#}").contains("needs `old_binary`"));
+}

@@ -4,9 +4,10 @@
 //! Every drained node is resumed before the results are checked. The scenario schedules these
 //! actions.
 
-use std::process::Stdio;
+use std::process::{Output, Stdio};
 use std::time::Duration;
 
+use anyhow::Context as _;
 use tokio::time::timeout;
 
 use super::ScenarioRun;
@@ -109,6 +110,11 @@ impl ScenarioRun<'_> {
     /// Runs an `antiphon` command against all nodes and returns its exit code, or `None` if it did
     /// not finish.
     async fn command(&self, args: &[&str]) -> Option<i32> {
+        self.command_output(args).await.ok()?.status.code()
+    }
+
+    /// Runs an `antiphon` command against all nodes and returns its output.
+    pub(super) async fn command_output(&self, args: &[&str]) -> anyhow::Result<Output> {
         let addresses = self.injector.cluster.urls();
         let mut command = self
             .network
@@ -118,6 +124,6 @@ impl ScenarioRun<'_> {
         command.env("ANTIPHON_TOKEN", &self.injector.cluster.token);
         command.stdin(Stdio::null()).kill_on_drop(true);
         let ended = timeout(COMMAND_TIMEOUT, command.output()).await;
-        ended.ok()?.ok()?.status.code()
+        Ok(ended.with_context(|| format!("`antiphon {}` timed out", args.join(" ")))??)
     }
 }

@@ -109,6 +109,27 @@ pub enum FaultAction {
         /// The nodes to resume.
         node: NodeSelector,
     },
+    /// Restarts nodes gracefully with the binary under test, one at a time.
+    Upgrade {
+        /// The nodes to upgrade.
+        node: NodeSelector,
+    },
+    /// Restarts nodes gracefully with the old binary, one at a time.
+    RollBack {
+        /// The nodes to roll back.
+        node: NodeSelector,
+        /// Whether the old binary must fail to serve. The node then returns to the new one.
+        #[serde(default)]
+        refused: bool,
+    },
+    /// Runs `antiphon upgrade finalize`.
+    Finalize {
+        /// Whether the cluster must refuse the command.
+        #[serde(default)]
+        refused: bool,
+    },
+    /// Creates a backup. After the load, every node is destroyed and the backup is restored.
+    BackUp,
     /// Suspends the process with `SIGSTOP`.
     Freeze {
         /// The nodes to suspend.
@@ -272,6 +293,14 @@ impl FaultAction {
         )
     }
 
+    /// Returns true if this action is a step of a rolling upgrade.
+    pub fn is_upgrade_step(&self) -> bool {
+        matches!(
+            self,
+            Self::Upgrade { .. } | Self::RollBack { .. } | Self::Finalize { .. }
+        )
+    }
+
     /// Returns the selectors of the nodes that the action applies to.
     pub fn targets(&self) -> Vec<&NodeSelector> {
         match self {
@@ -284,6 +313,8 @@ impl FaultAction {
             | Self::Remove { node }
             | Self::Drain { node }
             | Self::Resume { node }
+            | Self::Upgrade { node }
+            | Self::RollBack { node, .. }
             | Self::Freeze { node }
             | Self::Thaw { node }
             | Self::Isolate { node }
@@ -299,7 +330,11 @@ impl FaultAction {
             | Self::FlipBit { node, .. }
             | Self::Truncate { node, .. } => vec![node],
             Self::Cut { from, to } | Self::Degrade { from, to, .. } => vec![from, to],
-            Self::Heal | Self::StopProvider { .. } | Self::RestoreProvider => Vec::new(),
+            Self::Heal
+            | Self::StopProvider { .. }
+            | Self::RestoreProvider
+            | Self::Finalize { .. }
+            | Self::BackUp => Vec::new(),
         }
     }
 }

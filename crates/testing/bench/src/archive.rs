@@ -31,7 +31,7 @@ const CONCURRENCY: usize = 192;
 /// Number of connections that the conversations share.
 const CONNECTIONS: usize = 4;
 /// Messages per conversation, including the opening message.
-const MESSAGES: usize = 5;
+pub const MESSAGES: usize = 5;
 /// Timeout for one call, including retries while the archive applies backpressure.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Delay before a refused call is retried.
@@ -97,31 +97,24 @@ pub async fn run(
     args: &BenchArchiveArgs,
     dialogues: &[Arc<Dialogue>],
 ) -> anyhow::Result<ArchiveReport> {
-    let turns = dialogues.iter().flat_map(|dialogue| &dialogue.turns);
-    let texts = turns.map(|turn| turn.text.clone()).collect();
     let dir = setup::data_dir(args.data.as_deref())?;
     setup::with_cluster(binary, dir.path(), async |cluster| {
-        measure(args, texts, cluster).await
+        measure(args, dialogues, cluster).await
     })
     .await
 }
 
 async fn measure(
     args: &BenchArchiveArgs,
-    texts: Arc<[String]>,
+    dialogues: &[Arc<Dialogue>],
     cluster: &LocalCluster,
 ) -> anyhow::Result<ArchiveReport> {
     let account = setup::apply_limits(cluster, BenchLimits::Lifted).await?;
     let leader = cluster.leader(START_TIMEOUT).await?;
-    let load = Arc::new(ArchiveLoad {
-        account,
-        texts,
-        text_bytes: AtomicU64::new(0),
-        retries: AtomicU64::new(0),
-    });
+    let load = ArchiveLoad::new(account, dialogues);
     let count = u64::from(args.conversations);
     let began = Instant::now();
-    let (ids, memory) = run_conversations(&load, cluster, leader, args).await?;
+    let (ids, memory) = run_conversations(&load, cluster, leader, (count, args.per_second)).await?;
     let took = began.elapsed().as_secs_f64();
     let left_after_s = wait_until_archived(cluster, count).await?;
     let disk_bytes_each = disk_bytes_per_conversation(cluster, count).await?;
@@ -145,7 +138,8 @@ async fn measure(
     })
 }
 
-struct ArchiveLoad {
+/// A load of short conversations, each of which is opened, written to and closed.
+pub struct ArchiveLoad {
     account: String,
     texts: Arc<[String]>,
     text_bytes: AtomicU64,
@@ -153,20 +147,20 @@ struct ArchiveLoad {
 }
 
 /// A closed conversation: its sequence number, from which the customer key is derived, and its ID.
-type ClosedConversation = (u64, String);
+pub type ClosedConversation = (u64, String);
 
-/// Runs all conversations. Returns a sample of them for the lookups, and the memory samples.
-async fn run_conversations(
+/// Runs `count` conversations, at most `per_second`. Returns a sample of them for the lookups, and
+/// the memory samples.
+pub async fn run_conversations(
     load: &Arc<ArchiveLoad>,
     cluster: &LocalCluster,
     leader: usize,
-    args: &BenchArchiveArgs,
+    (count, per_second): (u64, Option<u32>),
 ) -> anyhow::Result<(Vec<ClosedConversation>, Vec<MemorySample>)> {
     let channels = load::connect((&cluster.nodes[leader].api, &cluster.token), CONNECTIONS).await?;
-    let count = u64::from(args.conversations);
     let began = Instant::now();
     let due = |number: u64| {
-        let at_s = number as f64 / args.per_second.map_or(f64::INFINITY, f64::from);
+        let at_s = number as f64 / per_second.map_or(f64::INFINITY, f64::from);
         began + Duration::from_secs_f64(at_s)
     };
     let conversing = (0..count).map(|number| {
@@ -225,6 +219,17 @@ impl MemorySample {
 }
 
 impl ArchiveLoad {
+    /// Creates a load on `account` whose messages are the turns of `dialogues`.
+    pub fn new(account: String, dialogues: &[Arc<Dialogue>]) -> Arc<Self> {
+        let turns = dialogues.iter().flat_map(|dialogue| &dialogue.turns);
+        Arc::new(Self {
+            account,
+            texts: turns.map(|turn| turn.text.clone()).collect(),
+            text_bytes: AtomicU64::new(0),
+            retries: AtomicU64::new(0),
+        })
+    }
+
     /// Opens a conversation, sends its messages and closes it. Returns the conversation ID.
     async fn run_conversation(
         &self,
@@ -302,7 +307,7 @@ fn customer(number: u64) -> String {
 }
 
 /// Waits until every node has archived `count` conversations. Returns the wait in seconds.
-async fn wait_until_archived(cluster: &LocalCluster, count: u64) -> anyhow::Result<f64> {
+pub async fn wait_until_archived(cluster: &LocalCluster, count: u64) -> anyhow::Result<f64> {
     let began = Instant::now();
     eprintln!("waiting for all conversations to be archived");
     loop {
@@ -336,7 +341,8 @@ async fn disk_bytes_per_conversation(cluster: &LocalCluster, count: u64) -> anyh
     Ok((largest.unwrap_or(0) as f64 / count as f64).round())
 }
 
-fn is_message(item: &api::CustomerTranscriptItem) -> bool {
+/// Returns true if the item is a message rather than a change of state.
+pub fn is_message(item: &api::CustomerTranscriptItem) -> bool {
     matches!(
         item.content,
         Some(customer_transcript_item::Content::Message(_))

@@ -26,6 +26,8 @@ pub enum BenchCommand {
     Streams(BenchStreamsArgs),
     /// Measure the memory use, disk use and lookup latency of the conversation archive.
     Archive(BenchArchiveArgs),
+    /// Measure how a backup affects message latency, and the time from a restore to serving.
+    Backup(BenchBackupArgs),
     /// Measure the resource use of an idle three-site cluster (`dev --headless --no-demo`).
     Idle(BenchIdleArgs),
     /// Measure the memory use and read latency of one record store, without servers.
@@ -94,6 +96,33 @@ pub struct BenchArchiveArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub per_second: Option<u32>,
     /// Keep node data in this directory instead of a temporary one.
+    #[arg(long, value_name = "DIR")]
+    pub data: Option<PathBuf>,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    pub output: OutputFormat,
+}
+
+#[derive(Debug, Args)]
+pub struct BenchBackupArgs {
+    /// Recorded conversations to take message texts from, in the same format as for
+    /// `antiphon replay`.
+    #[arg(required = true, value_name = "FILE")]
+    pub texts: Vec<PathBuf>,
+    /// Number of closed conversations in the cluster.
+    #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(100..=10_000_000))]
+    pub conversations: u32,
+    /// Wait until the conversations are archived, which takes ten minutes. Otherwise, the backup
+    /// reads them from memory.
+    #[arg(long)]
+    pub archived: bool,
+    /// Messages per second while latency is measured.
+    #[arg(long, default_value_t = 500, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    pub per_second: u32,
+    /// Number of full backups. Each follows a period without one.
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=20))]
+    pub backups: u32,
+    /// Keep node data and backups in this directory instead of a temporary one.
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
     /// Output format.

@@ -18,6 +18,7 @@
 
 mod archive;
 mod args;
+mod backup;
 mod closed_loop;
 mod failover;
 mod idle;
@@ -73,6 +74,11 @@ fn run(cli: Cli) -> anyhow::Result<()> {
             let report =
                 on_one_thread(async |_| archive::run(&server()?, &args, &dialogues).await)?;
             print(&report, args.output, archive_lines)
+        }
+        BenchCommand::Backup(args) => {
+            let dialogues = dialogue::read(&args.texts)?;
+            let report = on_one_thread(async |_| backup::run(&server()?, &args, &dialogues).await)?;
+            print(&report, args.output, backup_lines)
         }
         BenchCommand::Idle(args) => {
             let report = on_one_thread(async |_| idle::run(&server()?, &args).await)?;
@@ -220,6 +226,26 @@ fn archive_lines(report: &archive::ArchiveReport) -> Vec<String> {
         ));
     }
     lines
+}
+
+fn backup_lines(report: &backup::BackupReport) -> Vec<String> {
+    let latency = |name: &str, stats: &backup::LatencyStats| {
+        let (spread, messages) = (format_latency(&stats.ack_ms), stats.messages);
+        format!("{name}  {spread}   ({messages} messages)")
+    };
+    vec![
+        format!(
+            "{} conversations: a full backup takes {:.1} s and stores {:.1} MiB",
+            report.conversations, report.backup_s, report.backup_mib
+        ),
+        latency("without a backup", &report.usual),
+        latency("during a backup ", &report.during_backup),
+        format!("p99 ratio: {:.2} (target: below 1.5)", report.p99_ratio),
+        format!(
+            "restore to first acknowledged message: {:.1} s (target: below 60 s)",
+            report.restore_s
+        ),
+    ]
 }
 
 fn format_latency(spread: &Percentiles) -> String {

@@ -428,6 +428,7 @@ impl Cluster {
                 profile: Some(params.profile),
                 routing_config: Some(crate::load::initial_routing_config(params)),
                 one_cell: params.one_cell,
+                single_node: false,
             }),
             state: node.state.clone(),
             checker: self.checker.clone(),

@@ -118,14 +118,59 @@ impl LocalCluster {
             cluster.nodes.push(node);
         }
         cluster.init(setup).await?;
-        cluster.token = admin_token(binary, &cluster.nodes[0].data).await?;
-        cluster.serve(0)?;
-        cluster.wait_until_responding(0, START_TIMEOUT).await?;
-        for at in 1..cluster.nodes.len() {
-            cluster.join((at, 0)).await?;
-        }
-        cluster.wait_until_healthy(START_TIMEOUT).await?;
+        cluster.serve_first().await?;
+        cluster.join_others().await?;
         Ok(cluster)
+    }
+
+    /// Starts the first node of a new cluster and waits until it responds.
+    async fn serve_first(&mut self) -> anyhow::Result<()> {
+        self.token = admin_token(&self.binary, &self.nodes[0].data).await?;
+        self.serve(0)?;
+        self.wait_until_responding(0, START_TIMEOUT).await
+    }
+
+    /// Joins every other node to the first one, and waits until the cluster is healthy.
+    pub async fn join_others(&mut self) -> anyhow::Result<()> {
+        for at in 1..self.nodes.len() {
+            self.join((at, 0)).await?;
+        }
+        self.wait_until_healthy(START_TIMEOUT).await
+    }
+
+    /// Sets the binary for the processes that are started from now on.
+    pub fn use_binary(&mut self, binary: &Path) {
+        binary.clone_into(&mut self.binary);
+    }
+
+    /// Kills every node and deletes its data directory. Each node gets new ports, and keeps its
+    /// name and its log.
+    pub async fn destroy(&mut self) -> anyhow::Result<()> {
+        for at in 0..self.nodes.len() {
+            self.kill(at).await?;
+        }
+        for node in &mut self.nodes {
+            std::fs::remove_dir_all(&node.data)?;
+            let mut location = node.location.clone();
+            location.port_offset += NODE_PORT_STRIDE;
+            *node = LocalNode::prepare(node.cluster_dir()?, location)?;
+        }
+        Ok(())
+    }
+
+    /// Restores the first node of a destroyed cluster from the newest backup in the directory
+    /// `from`, and waits until it responds. `join_others` completes the cluster.
+    pub async fn restore(&mut self, from: &Path) -> anyhow::Result<()> {
+        let log = self.log_output(0);
+        let key = log.lines().find_map(|it| it.strip_prefix("recovery key: "));
+        let key = key.context("`antiphon init` printed no recovery key")?;
+        let mut command = self.command(0, &["backup", "restore"]);
+        command.arg("--from").arg(from);
+        let status = command.env("ANTIPHON_RECOVERY_KEY", key).status().await?;
+        if !status.success() {
+            bail!("the restore failed with {status}\n{}", self.logs());
+        }
+        self.serve_first().await
     }
 
     async fn init(&self, setup: &ClusterSetup) -> anyhow::Result<()> {
@@ -229,11 +274,7 @@ impl LocalCluster {
         prepare_dir: impl FnOnce(&Path) -> anyhow::Result<()>,
     ) -> anyhow::Result<LocalNode> {
         let existing = &self.nodes[at];
-        let dir = existing
-            .data
-            .ancestors()
-            .nth(2)
-            .context("the node directory has no parent")?;
+        let dir = existing.cluster_dir()?;
         let mut names =
             (1..=u32::MAX).map(|number| format!("{}-n{number}", existing.location.site));
         let node = names.find(|name| !dir.join(name).exists());
@@ -527,6 +568,12 @@ impl LocalNode {
         };
         node.configure()?;
         Ok(node)
+    }
+
+    /// Returns the directory that contains the directories of all nodes.
+    fn cluster_dir(&self) -> anyhow::Result<&Path> {
+        let dir = self.data.ancestors().nth(2);
+        dir.context("the node directory has no parent")
     }
 
     /// Returns true if `name` refers to this node. A node that rejoins after data corruption has

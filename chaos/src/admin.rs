@@ -1,4 +1,4 @@
-//! Calls the channel, customer and incident APIs as an admin, in JSON over HTTP.
+//! Calls the APIs that the SDK has no types for as an admin, in JSON over HTTP.
 
 use std::time::Duration;
 
@@ -6,28 +6,48 @@ use anyhow::{Context as _, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use platform::Env;
 use serde_json::Value;
+use testkit::cluster::LocalCluster;
 use tokio::time::{Instant, sleep};
 
 /// Time allowed for a call with its retries, or for the cluster to reach a state.
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 /// Interval between retries and between checks of a state.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 const CALLS_IN_FLIGHT: usize = 16;
 
 /// An admin's connection to all nodes.
 #[derive(Clone)]
-pub(super) struct Admin {
-    pub(super) env: Env,
-    pub(super) http: reqwest::Client,
-    pub(super) nodes: Vec<String>,
-    pub(super) token: String,
+pub(crate) struct Admin {
+    pub(crate) env: Env,
+    pub(crate) http: reqwest::Client,
+    pub(crate) nodes: Vec<String>,
+    pub(crate) token: String,
 }
 
 impl Admin {
+    /// Creates a connection to the cluster's current nodes, which originates in `env`.
+    pub(crate) async fn new(env: &Env, cluster: &LocalCluster) -> anyhow::Result<Self> {
+        Ok(Self {
+            env: env.clone(),
+            http: outbound::http::client(env, ("", "")).await?.build()?,
+            nodes: cluster.addresses(),
+            token: cluster.token.clone(),
+        })
+    }
+
+    /// Sends one HTTP request that must succeed, and returns the response's body.
+    pub(crate) async fn send(&self, request: reqwest::RequestBuilder) -> anyhow::Result<Vec<u8>> {
+        let attempt = self.env.edge.spawn("admin", async move {
+            let response = request.timeout(ATTEMPT_TIMEOUT).send().await?;
+            response.error_for_status()?.bytes().await
+        });
+        Ok(attempt.await??.into())
+    }
+
     /// Calls a method, such as `channels.v1.ChannelService/ListChannels`, on one node after another
     /// until it succeeds or is refused as invalid.
-    pub(super) async fn call(&self, method: &str, request: Value) -> anyhow::Result<Value> {
+    pub(crate) async fn call(&self, method: &str, request: Value) -> anyhow::Result<Value> {
         let deadline = Instant::now() + PATIENCE;
         let mut attempts = 0;
         loop {
@@ -51,13 +71,13 @@ impl Admin {
     }
 
     /// Like `call`, for a method that needs a request ID.
-    pub(super) async fn change(&self, method: &str, mut request: Value) -> anyhow::Result<Value> {
+    pub(crate) async fn change(&self, method: &str, mut request: Value) -> anyhow::Result<Value> {
         request["requestId"] = self.env.random.uuid().into();
         self.call(method, request).await
     }
 
     /// Returns the accounts that have the given health, such as `CHANNEL_HEALTH_UP`.
-    pub(super) async fn accounts_with(&self, health: &str) -> anyhow::Result<Vec<String>> {
+    pub(crate) async fn accounts_with(&self, health: &str) -> anyhow::Result<Vec<String>> {
         let method = "channels.v1.ChannelService/ListChannels";
         let listed = self.call(method, serde_json::json!({})).await?;
         let found = items(&listed["channels"]).filter(|it| it["health"] == health);
@@ -67,12 +87,12 @@ impl Admin {
 }
 
 /// Returns the elements of a repeated field, which is absent if it is empty.
-pub(super) fn items(field: &Value) -> impl Iterator<Item = &Value> {
+pub(crate) fn items(field: &Value) -> impl Iterator<Item = &Value> {
     field.as_array().into_iter().flatten()
 }
 
 /// Runs calls with bounded concurrency, and returns their results in order.
-pub(super) async fn run_all<T>(
+pub(crate) async fn run_all<T>(
     calls: impl Iterator<Item = impl Future<Output = anyhow::Result<T>>>,
 ) -> anyhow::Result<Vec<T>> {
     let calls = stream::iter(calls).buffered(CALLS_IN_FLIGHT);
@@ -80,7 +100,7 @@ pub(super) async fn run_all<T>(
 }
 
 /// Repeats `read` until its result satisfies `is_done` or `PATIENCE` ends. Returns the last result.
-pub(super) async fn settle<T>(
+pub(crate) async fn settle<T>(
     read: impl AsyncFn() -> anyhow::Result<T>,
     is_done: impl Fn(&T) -> bool,
 ) -> anyhow::Result<T> {

@@ -1,0 +1,170 @@
+//! The steps of a rolling upgrade: graceful restarts with another binary, and finalizing.
+//!
+//! A node is restarted only while every node is healthy, as the upgrade guide prescribes. If both
+//! binaries have the same data format, the cluster has nothing to refuse, and the steps that expect
+//! a refusal are skipped and reported as a deviation.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::ensure;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::{CONVERGE_TIMEOUT, POLL_INTERVAL, ScenarioRun};
+use crate::admin::{Admin, settle};
+use crate::faults::Roles;
+use crate::scenario::FaultAction;
+
+/// Time allowed for a graceful shutdown. A node drains for at most nine seconds.
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long the old binary gets to exit when it is started on a finalized directory.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(15);
+/// The CLI's exit code for a request that the cluster refused.
+const EXIT_REFUSED: i32 = 5;
+
+/// What is known about the upgrade so far.
+#[derive(Default)]
+pub(super) struct UpgradeProgress {
+    /// The indexes of the nodes that run the new binary.
+    upgraded: BTreeSet<usize>,
+    /// Whether the new binary has a newer data format. It is known once every node has run it.
+    has_new_format: Option<bool>,
+}
+
+impl ScenarioRun<'_> {
+    /// Runs an `upgrade`, `roll_back` or `finalize` step. Other steps are ignored.
+    pub(super) async fn upgrade_step(
+        &mut self,
+        action: &FaultAction,
+        roles: Roles,
+    ) -> anyhow::Result<()> {
+        let options = self.options;
+        match action {
+            FaultAction::Upgrade { node } => {
+                for at in self.injector.nodes(node, roles) {
+                    self.restart(at, &options.antiphon).await?;
+                    self.upgrade.upgraded.insert(at);
+                }
+                if self.upgrade.upgraded.len() == self.scenario.node_count() {
+                    self.wait_until_upgraded().await?;
+                }
+            }
+            FaultAction::RollBack { refused: true, .. }
+            | FaultAction::Finalize { refused: true }
+                if self.upgrade.has_new_format == Some(false) => {}
+            FaultAction::RollBack {
+                node,
+                refused: true,
+            } => {
+                for at in self.injector.nodes(node, roles) {
+                    self.try_old_binary(at).await?;
+                }
+            }
+            FaultAction::RollBack { node, .. } => {
+                for at in self.injector.nodes(node, roles) {
+                    self.restart(at, options.old_binary()?).await?;
+                    self.upgrade.upgraded.remove(&at);
+                }
+            }
+            FaultAction::Finalize { refused } => self.finalize(*refused).await?,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    async fn restart(&mut self, at: usize, binary: &Path) -> anyhow::Result<()> {
+        self.stop_gracefully(at).await?;
+        self.start_with(at, binary).await
+    }
+
+    async fn stop_gracefully(&mut self, at: usize) -> anyhow::Result<()> {
+        self.record_event(format!("stopping {}", self.scenario.node_name(at)));
+        self.load.signal_fault();
+        let cluster = &mut self.injector.cluster;
+        let status = cluster.terminate(at, STOP_TIMEOUT).await?;
+        ensure!(
+            status.success(),
+            "a graceful shutdown ended with {status}\n{}",
+            cluster.logs()
+        );
+        Ok(())
+    }
+
+    /// Starts a stopped node with `binary`, and waits until every node is healthy.
+    async fn start_with(&mut self, at: usize, binary: &Path) -> anyhow::Result<()> {
+        self.injector.cluster.use_binary(binary);
+        self.injector.cluster.serve(at)?;
+        let healthy = self.wait_healthy(Instant::now() + CONVERGE_TIMEOUT).await;
+        let (cluster, binary) = (&self.injector.cluster, binary.display());
+        ensure!(
+            healthy.is_some(),
+            "the cluster did not recover after {binary} started\n{}",
+            cluster.logs()
+        );
+        Ok(())
+    }
+
+    /// Waits until the cluster reports that every node runs the same release.
+    async fn wait_until_upgraded(&mut self) -> anyhow::Result<()> {
+        let admin = Admin::new(self.network.observer.env(), &self.injector.cluster).await?;
+        let read = async || {
+            admin
+                .call("api.v1.ClusterService/GetUpgrade", json!({}))
+                .await
+        };
+        let upgrade = settle(read, |it| it["state"] != "UPGRADE_STATE_MIXED").await?;
+        ensure!(
+            upgrade["state"] != "UPGRADE_STATE_MIXED",
+            "the versions stay mixed: {upgrade}"
+        );
+        let has_new_format = upgrade["state"] == "UPGRADE_STATE_READY_TO_FINALIZE";
+        if self.upgrade.has_new_format.is_none() && !has_new_format {
+            let deviation = "both binaries have the same data format, so no refusal was tested";
+            self.report.deviations.push(deviation.to_owned());
+        }
+        self.upgrade.has_new_format.get_or_insert(has_new_format);
+        Ok(())
+    }
+
+    async fn finalize(&mut self, is_refused: bool) -> anyhow::Result<()> {
+        let output = self
+            .command_output(&["upgrade", "finalize", "--yes"])
+            .await?;
+        let result = format!(
+            "`upgrade finalize` with {} upgraded nodes, {}: {}",
+            self.upgrade.upgraded.len(),
+            output.status,
+            one_line(&String::from_utf8_lossy(&output.stderr))
+        );
+        let expected = if is_refused { EXIT_REFUSED } else { 0 };
+        self.record_check(output.status.code() == Some(expected), result);
+        Ok(())
+    }
+
+    /// Checks that the old binary exits when it is started on a node's directory, and then returns
+    /// the node to the new binary.
+    async fn try_old_binary(&mut self, at: usize) -> anyhow::Result<()> {
+        self.stop_gracefully(at).await?;
+        let (options, cluster) = (self.options, &mut self.injector.cluster);
+        let logged_bytes = cluster.log_output(at).len();
+        cluster.use_binary(options.old_binary()?);
+        cluster.serve(at)?;
+        let deadline = Instant::now() + REFUSAL_TIMEOUT;
+        while cluster.is_running(at) && Instant::now() < deadline {
+            sleep(POLL_INTERVAL).await;
+        }
+        let has_exited = !cluster.is_running(at);
+        cluster.kill(at).await?;
+        let printed = one_line(&cluster.log_output(at)[logged_bytes..]);
+        let ended = if has_exited { "exited" } else { "kept running" };
+        let result = format!("after finalizing, the old binary {ended} and printed: {printed}");
+        self.record_check(has_exited, result);
+        self.start_with(at, &options.antiphon).await
+    }
+}
+
+fn one_line(text: &str) -> String {
+    Vec::from_iter(text.lines().map(str::trim)).join(" / ")
+}
