@@ -17,7 +17,7 @@ import { BINARY, apiClient, kill } from "./cluster.js";
 export const SAMPLE_ROUTING = fileURLToPath(new URL("../../../deploy/routing.toml", import.meta.url));
 const START = { timeout: 60_000, intervals: [100] };
 
-const run = (...flags) => promisify(execFile)(BINARY, flags);
+export const run = (...flags) => promisify(execFile)(BINARY, flags);
 let nextPort = randomInt(12_000, 31_000);
 
 /** Returns an unused address. Its port is below the ephemeral range, so an outgoing connection cannot take it. */
@@ -41,11 +41,12 @@ async function planNode(directory, site) {
 /**
  * Creates a cluster on free loopback ports, and waits until it is healthy. With fewer than three `sites`, it serves no
  * conversations, and this waits only until the nodes respond. `routing` is the path of the first routing configuration.
+ * `create(flags)` replaces `antiphon init`: it receives the first node's flags, and resolves to the command's output.
  *
  * `urls` has the address of each site, and `url` that of the first. `api` calls a running node as an admin.
  * `kill(site)` sends SIGKILL to the site's process, and `freeze(site)` sends SIGSTOP.
  */
-export async function startProcesses({ sites = ["fra", "sha", "iad"], routing } = {}) {
+export async function startProcesses({ sites = ["fra", "sha", "iad"], routing, create } = {}) {
   const directory = await mkdtemp(join(tmpdir(), "antiphon-console-"));
   const nodes = [];
   for (const site of sites) nodes.push(await planNode(directory, site));
@@ -57,7 +58,8 @@ export async function startProcesses({ sites = ["fra", "sha", "iad"], routing } 
   }
 
   try {
-    const { stderr } = await run("init", "--name", "acme", ...first.flags, ...(routing ? ["--routing", routing] : []));
+    const init = (flags) => run("init", "--name", "acme", ...flags, ...(routing ? ["--routing", routing] : []));
+    const { stderr } = await (create ?? init)(first.flags);
     const token = (await run("token", "admin", "--data", first.data)).stdout.trim();
     const api = (method, request) => apiClient(nodes.find(({ child }) => !child.killed).url, token)(method, request);
     const health = (node) => apiClient(node.url, token)("ClusterService/GetStatus").then((status) => status.health, () => undefined);
@@ -76,7 +78,7 @@ export async function startProcesses({ sites = ["fra", "sha", "iad"], routing } 
     return {
       urls: Object.fromEntries(nodes.map(({ site, url }) => [site, url])),
       url: first.url,
-      setupToken: stderr.match(/--setup-token (\S+)/)[1],
+      setupToken: stderr.match(/--setup-token (\S+)/)?.[1],
       api,
       kill: (site) => kill(nodes.find((node) => node.site === site).child),
       freeze: (site) => nodes.find((node) => node.site === site).child.kill("SIGSTOP"),

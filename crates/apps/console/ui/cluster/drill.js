@@ -6,6 +6,7 @@ import { UNKNOWN, dateTime, duration, number, stopwatch } from "../lib/format.js
 import { useAction } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
 import { ask } from "./dialogs.js";
+import { SITES_MIN, sitesOf } from "./health.js";
 import { t } from "./messages.js";
 import { siteName } from "./names.js";
 import { endDrill, lastDrill } from "./status.js";
@@ -80,7 +81,8 @@ function Caption({ drill }) {
 export function DrillCard({ status }) {
   const drill = lastDrill.value?.clusterId === status.clusterId ? lastDrill.value : undefined;
   const running = drill?.outcome ? undefined : drill;
-  const isHealthy = status.health === "HEALTH_OK";
+  const hasSites = sitesOf(status).length >= SITES_MIN;
+  const canStart = hasSites && status.health === "HEALTH_OK";
   const ending = useAction();
   const isEnding = ending.busy || !!running?.isEnding;
   return html`<section class="card drill" aria-label=${t("drill")}>
@@ -91,7 +93,7 @@ export function DrillCard({ status }) {
         ? html`<button type="button" class="btn end" aria-busy=${isEnding} onClick=${() => isEnding || ending.run(() => endDrill(running.site))}>
             ${icon("x")}${t(isEnding ? "endingDrill" : "endDrill")}
           </button>`
-        : html`<button type="button" class="btn primary end" disabled=${!isHealthy} onClick=${() => ask("drill")}>${icon("play")}${t("runDrill")}</button>`}
+        : html`<button type="button" class="btn primary end" disabled=${!canStart} onClick=${() => ask("drill")}>${icon("play")}${t("runDrill")}</button>`}
     </header>
     ${running && html`<${ErrorBanner} error=${ending.error} />`}
     ${drill
@@ -99,7 +101,7 @@ export function DrillCard({ status }) {
       : html`<${Empty} icon="flask-conical" title=${t("noDrill")} text=${t("noDrillText")} />`}
     <footer class="soft">${icon("info", "s")}<p>
       ${drill && t(drill.isJoined ? "joinedDrill" : "observedTimes")}${" "}
-      ${!running && (!drill || !isHealthy) && t("drillNeedsHealth")}
+      ${!running && (!drill || !canStart) && t(hasSites ? "drillNeedsHealth" : "drillNeedsSites")}
     </p></footer>
   </section>`;
 }

@@ -8,6 +8,13 @@
 export const CONTROL = "control";
 /** The lag, in log entries, up to which a replica counts as caught up. A busy group's followers always trail a little. */
 const LAG_MAX = 1_000;
+/** The number of sites with which a cluster survives the loss of one. */
+export const SITES_MIN = 3;
+
+/** Returns true until the cluster has a cell. Only a single-node cluster has one before three sites have joined. @param {Status} status */
+export function isForming(status) {
+  return status.groups.length < 2;
+}
 
 /** @param {api.MemberView} member */
 export function isCaughtUp(member) {
@@ -87,7 +94,7 @@ export function nextFailures(status) {
  * The one thing that an operator should know first, and the sites, nodes or groups that it concerns.
  * @typedef {object} Situation
  * @property {"forming" | "isolated" | "noQuorum" | "controlPaused" | "electing" | "halted" | "siteDown" | "nodeDown" | "recovering"
- *   | "failedOver" | "siteDrained" | "nodeDrained" | "warnings" | "fine"} kind
+ *   | "failedOver" | "siteDrained" | "nodeDrained" | "singleNode" | "fewSites" | "warnings" | "fine"} kind
  * @property {string[]} [sites]
  * @property {string[]} [nodes]
  * @property {string[]} [groups]
@@ -102,7 +109,7 @@ export function situationOf(status) {
   const leaderless = status.groups.filter((group) => !isLed(status, group)).map(({ group }) => group);
   const halted = status.groups.filter(({ members }) => members.some((member) => member.halted)).map(({ group }) => group);
   const cells = (/** @type {string[]} */ groups) => groups.filter((group) => group !== CONTROL);
-  if (status.groups.length < 2) return { kind: "forming" };
+  if (isForming(status)) return { kind: "forming" };
   /** Worst first. @type {Situation[]} */
   const candidates = [
     { kind: "isolated", sites: sites("isolated") },
@@ -118,5 +125,6 @@ export function situationOf(status) {
     { kind: "recovering", sites: sites("recovering") },
   ];
   const worst = candidates.find((it) => (it.sites ?? it.nodes ?? it.groups)?.length);
+  if (!worst && allSites.length < SITES_MIN) return { kind: status.nodes.length === 1 ? "singleNode" : "fewSites" };
   return worst ?? { kind: status.health === "HEALTH_OK" ? "fine" : "warnings" };
 }

@@ -1,10 +1,14 @@
-// The cluster screen: health, sites, Raft groups, maintenance and drills.
+// The cluster screen: health, sites, Raft groups, maintenance, drills and upgrades.
 
+import { icon } from "../components/icon.js";
 import { ErrorBanner, whenLoaded } from "../components/states.js";
 import { plain } from "../components/text.js";
 import { connection } from "../lib/connection.js";
 import { number, time } from "../lib/format.js";
+import { useQuery } from "../lib/hooks.js";
 import { html, useEffect } from "../lib/preact.js";
+import { t as backupText } from "../settings/backups/messages.js";
+import { BackupSummary, PATH as BACKUPS_PATH, RestoredBanner, loadBackups } from "../settings/backups/state.js";
 import { ActionDialog, closeDialog } from "./dialogs.js";
 import { DrillCard } from "./drill.js";
 import { Groups } from "./groups.js";
@@ -13,8 +17,11 @@ import { t } from "./messages.js";
 import { Sites } from "./sites.js";
 import { pollStatus, useStatus } from "./status.js";
 import { Headline, Survivability, Warnings } from "./summary.js";
+import { UpgradeCard } from "./upgrade.js";
 
 /** @typedef {import("./health.js").Status} Status */
+
+const BACKUPS_REFRESH_MS = 10_000;
 
 /** Keeps following a drill while the user is on another screen. */
 export function start() {
@@ -45,16 +52,23 @@ function Facts({ status }) {
 
 export function Screen() {
   const query = useStatus();
+  const backups = useQuery(loadBackups, [], BACKUPS_REFRESH_MS);
   const isStale = !!query.error || connection.reconnecting.value;
   useEffect(() => closeDialog, []);
   return html`<main class="page cluster">
     <header class="bar"><h1>${t("cluster")}</h1>${query.data && html`<${Overview} status=${query.data} isStale=${isStale} />`}</header>
     ${whenLoaded(query, (status) => html`<div class="content">
         <div class="column">
-          <${ErrorBanner} error=${query.error} />
+          <${ErrorBanner} error=${query.error} /><${RestoredBanner} query=${backups} />
           <${Headline} status=${status} /><${Sites} status=${status} /><${Groups} status=${status} /><${DrillCard} status=${status} />
         </div>
-        <div class="column aside"><${Survivability} status=${status} /><${Warnings} status=${status} /><${Facts} status=${status} /></div>
+        <div class="column aside">
+          <${Survivability} status=${status} /><${Warnings} status=${status} />
+          ${backups.data && html`<${BackupSummary} data=${backups.data}>
+            <a class="btn small square" href=${BACKUPS_PATH} aria-label=${backupText("open")} title=${backupText("open")}>${icon("chevron-right")}</a>
+          <//>`}
+          <${UpgradeCard} /><${Facts} status=${status} />
+        </div>
       </div>
       <${ActionDialog} status=${status} />`)}
   </main>`;

@@ -59,14 +59,15 @@ function NodeRow({ node, isResponder }) {
   </tr>`;
 }
 
-/** @param {{site: Site, answeredBy: string}} props */
-function SiteCard({ site, answeredBy }) {
+/** @param {{site: Site, answeredBy: string, isOnlyNode: boolean}} props */
+function SiteCard({ site, answeredBy, isOnlyNode }) {
   const [name, tone, drained] = [siteName(site.id), TONES[site.condition], site.view?.drained];
+  // The only node has nowhere to move its clients. If it was drained anyway, the headline offers to resume it.
   return html`<section class="card site" data-tone=${tone} aria-label=${name}>
     <header>
       <h2 class="clip">${name}</h2>
       <span class="badge end ${tone}"><span class="dot" />${t(site.condition)}</span>
-      <${SiteMenu} site=${site} />
+      ${!isOnlyNode && html`<${SiteMenu} site=${site} />`}
     </header>
     <table class="table">
       <thead><tr><th scope="col">${t("node")}</th><th scope="col" class="n">${t("roundTrip")}</th><th scope="col" class="n">${t("clients")}</th></tr></thead>
@@ -83,6 +84,7 @@ function SiteCard({ site, answeredBy }) {
 /** @param {{status: import("./health.js").Status}} props */
 export function Sites({ status }) {
   return html`<div class="sites">
-    ${sitesOf(status).map((site) => html`<${SiteCard} key=${site.id} site=${site} answeredBy=${status.answeredBy} />`)}
+    ${sitesOf(status).map((site) => html`<${SiteCard} key=${site.id} site=${site} answeredBy=${status.answeredBy}
+      isOnlyNode=${status.nodes.length === 1} />`)}
   </div>`;
 }

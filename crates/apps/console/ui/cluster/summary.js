@@ -26,6 +26,8 @@ const LOOKS = {
   nodeDrained: ["warn", "pause"],
   recovering: ["warn", "refresh-cw"],
   failedOver: ["warn", "arrow-right-left"],
+  singleNode: ["warn", "shield-off"],
+  fewSites: ["warn", "shield-off"],
   warnings: ["warn", "triangle-alert"],
   fine: ["ok", "circle-check"],
 };

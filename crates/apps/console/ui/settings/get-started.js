@@ -1,12 +1,14 @@
 // The checklist that leads from an empty cluster to a first answered chat.
 
 import { me } from "../app/session.js";
+import { SITES_MIN, isForming } from "../cluster/health.js";
 import { icon } from "../components/icon.js";
 import { ErrorBanner, whenLoaded } from "../components/states.js";
 import { toastError } from "../components/toast.js";
 import { connection, newId } from "../lib/connection.js";
 import { useAction, useQuery } from "../lib/hooks.js";
 import { html, useEffect } from "../lib/preact.js";
+import { t as backupText } from "./backups/messages.js";
 import { Controls } from "./kit/controls.js";
 import { field, named, useDraft, valueAt } from "./kit/draft.js";
 import { Page } from "./kit/page.js";
@@ -22,19 +24,18 @@ import { TryWidgetLink, loadWidget, loadWidgets, widgetSettingsPath } from "./wi
 /** @typedef {{company: string, name: string, site: string, time_zone: string}} Answers */
 
 const [QUEUE, ACCOUNT] = ["support", "website"];
-/** A cluster serves conversations only with this many sites. */
-const SITES_MIN = 3;
 const REFRESH_MS = 5_000;
 
 async function loadProgress() {
-  const [routing, { nodes }] = await Promise.all([loadRouting(), connection.call("ClusterService/GetStatus", {})]);
-  const sites = [...new Set(nodes.map((node) => node.site))].sort();
+  const [routing, status] = await Promise.all([loadRouting(), connection.call("ClusterService/GetStatus", {})]);
+  const sites = [...new Set(status.nodes.map((node) => node.site))].sort();
+  const isServing = !isForming(status);
   const widgets = await loadWidgets(routing.config);
   const widget = widgets.find(({ settings }) => settings?.enabled) ?? widgets[0];
   const { agent } = me();
   const isLinked = !!valueAt(routing.config, ["agent", agent]);
-  const hasAnswered = isLinked && sites.length >= SITES_MIN && (await hasHandledConversation(agent));
-  return { routing, sites, widget, isLinked, hasAnswered };
+  const hasAnswered = isLinked && isServing && (await hasHandledConversation(agent));
+  return { routing, sites, isServing, widget, isLinked, hasAnswered };
 }
 
 /** @param {string} agent */
@@ -95,7 +96,7 @@ function SetupForm({ progress, reload }) {
 
 /** @param {{progress: Progress, reload: () => void}} props */
 function Checklist({ progress, reload }) {
-  const { routing, sites, widget, isLinked, hasAnswered } = progress;
+  const { routing, sites, isServing, widget, isLinked, hasAnswered } = progress;
   /** @param {string} label @param {() => Promise<unknown>} action */
   const button = (label, action) =>
     html`<button type="button" class="btn primary" onClick=${() => action().then(reload, toastError)}>${label}</button>`;
@@ -104,8 +105,10 @@ function Checklist({ progress, reload }) {
   const linking = namesIn(routing.config, "agent").includes(me().name)
     ? button(t("linkMe"), linkAgent)
     : html`${link(routingText("addAgent"), "/settings/agents?new")}${link(t("users"), "/settings/users")}`;
+  const first = isServing && sites.length < SITES_MIN ? "stepSingleNode" : "stepSites";
   const steps = [
-    { title: t("stepSites"), text: t("stepSitesText", { sites: sites.join(", ") }), isDone: sites.length >= SITES_MIN },
+    { title: t(first), text: t(`${first}Text`, { sites: sites.join(", ") }), isDone: isServing,
+      content: first === "stepSingleNode" && link(backupText("open"), "/settings/backups") },
     { title: t("stepRouting"), text: t("stepRoutingText"), isDone: !!widget,
       content: widget ? link(routingText("queues"), "/settings/queues") : html`<${SetupForm} progress=${progress} reload=${reload} />` },
     { title: t("stepAgent"), text: t("stepAgentText"), isDone: isLinked, content: widget && !isLinked && linking },
@@ -133,7 +136,7 @@ function Checklist({ progress, reload }) {
 
 export function GetStarted() {
   const query = useQuery(loadProgress, []);
-  const isWaitingForSites = !!query.data && query.data.sites.length < SITES_MIN;
+  const isWaitingForSites = !!query.data && !query.data.isServing;
   useEffect(() => {
     const timer = isWaitingForSites ? setInterval(query.reload, REFRESH_MS) : undefined;
     return () => clearInterval(timer);

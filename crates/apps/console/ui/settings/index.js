@@ -9,6 +9,8 @@ import { Empty } from "../components/states.js";
 import { html, useLayoutEffect, useRef } from "../lib/preact.js";
 import { ApiKeys } from "./api-keys.js";
 import { Audit } from "./audit.js";
+import { Backups } from "./backups/index.js";
+import { t as backups } from "./backups/messages.js";
 import { CannedReplies } from "./canned-replies.js";
 import { Attachments } from "./channels/attachments.js";
 import { Callbacks } from "./channels/callbacks.js";
@@ -74,6 +76,7 @@ function sectionGroups() {
       { name: "crm", title: "CRM", icon: "database", View: Crm },
       { name: "audit", title: t("audit"), icon: "scroll-text", View: Audit },
     ] },
+    { title: backups("operations"), sections: [{ name: "backups", title: backups("backups"), icon: "package", View: Backups }] },
   ];
 }
 
@@ -88,6 +91,7 @@ export function Screen() {
   useLayoutEffect(() => {
     // The link or the dialog that led here may be gone, and the focus with it.
     if (!document.activeElement?.closest("nav")) main.current?.querySelector("h1")?.focus();
+    main.current?.querySelector(".sections [aria-current]")?.scrollIntoView({ block: "nearest", inline: "nearest" });
     return () => showDialog();
   }, [place]);
   return html`<main ref=${main} class="settings">
