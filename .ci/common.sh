@@ -20,11 +20,13 @@ step() {
 }
 
 # Usage: require COMMAND PACKAGE...
-# Installs the Debian packages unless the command exists. Installing needs root.
+# Installs the Debian packages unless the command exists. Installing needs root or sudo.
 require() {
     command -v "$1" && return
     shift
-    apt-get update -qq && apt-get install -y -qq --no-install-recommends "$@"
+    local apt=(env DEBIAN_FRONTEND=noninteractive apt-get)
+    ((EUID == 0)) || apt=(sudo "${apt[@]}")
+    "${apt[@]}" update -qq && "${apt[@]}" install -y -qq --no-install-recommends "$@"
 }
 
 # Builds every test and binary. `--tests` selects the same features as `cargo test --workspace`, which then

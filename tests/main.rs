@@ -5,8 +5,10 @@
 //! tested in their own crates.
 
 mod admin;
+mod backup;
 mod drain;
 mod frozen;
+mod golden;
 mod incidents;
 mod login;
 mod metrics;

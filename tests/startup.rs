@@ -1,93 +1,16 @@
-//! Tests the first commands on a new machine: `init`, `join` and `serve` with wrong arguments.
+//! Tests the first commands on a new machine: `init`, `join`, `serve` and `bootstrap-secret`.
 //!
 //! A failed command explains the mistake and leaves nothing behind that makes the corrected command
 //! fail. The files of a node are private to its user.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::path::Path;
 
-use anyhow::{bail, ensure};
-use tempfile::TempDir;
+use anyhow::ensure;
 use testkit::cluster::free_port;
-use tokio::io::{AsyncBufReadExt as _, BufReader};
-use tokio::process::{Child, Command};
-use tokio::time::timeout;
 
-use crate::support::{CommandOutput, TIMEOUT, binary, isolate, temp_dir};
-
-/// An empty working directory and free ports.
-struct Machine {
-    dir: TempDir,
-    api: String,
-    peer: String,
-    admin: String,
-}
-
-impl Machine {
-    fn new() -> anyhow::Result<Self> {
-        Ok(Self {
-            dir: temp_dir()?,
-            api: free_port()?.to_string(),
-            peer: free_port()?.to_string(),
-            admin: free_port()?.to_string(),
-        })
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.dir.path().join(name)
-    }
-
-    /// Returns the flags that describe a node of `site` on this machine.
-    fn flags(&self, site: &str) -> String {
-        let (api, peer, admin) = (&self.api, &self.peer, &self.admin);
-        format!("--site {site} --data data --api {api} --peer {peer} --set listen.admin={admin}")
-    }
-
-    /// Builds a command that inherits a umask with which every file would be public.
-    fn command(&self, line: &str) -> Command {
-        let mut command = Command::new("sh");
-        isolate(&mut command);
-        command.args(["-c", "umask 0 && exec \"$0\" \"$@\""]);
-        command.arg(binary()).args(line.split_whitespace());
-        command.current_dir(self.dir.path()).stdin(Stdio::null());
-        command.kill_on_drop(true);
-        command
-    }
-
-    async fn run(&self, line: &str) -> anyhow::Result<CommandOutput> {
-        let ended = timeout(TIMEOUT, self.command(line).output()).await??;
-        Ok(CommandOutput {
-            code: ended.status.code(),
-            stdout: String::from_utf8(ended.stdout)?,
-            stderr: String::from_utf8(ended.stderr)?,
-        })
-    }
-
-    /// Starts a command and waits until a line of its stderr contains `text`.
-    async fn start_until(&self, line: &str, text: &str) -> anyhow::Result<Child> {
-        let mut child = self.command(line).stderr(Stdio::piped()).spawn()?;
-        let mut seen = String::new();
-        if let Some(stderr) = child.stderr.as_mut() {
-            let mut lines = BufReader::new(stderr).lines();
-            while let Some(next) = timeout(TIMEOUT, lines.next_line()).await?? {
-                if next.contains(text) {
-                    return Ok(child);
-                }
-                seen += &next;
-            }
-        }
-        bail!("`antiphon {line}` ended without printing {text:?}: {seen}")
-    }
-
-    /// Creates a cluster and runs its first node.
-    async fn bootstrap(&self) -> anyhow::Result<Child> {
-        let initialized = self.run(&format!("init {}", self.flags("fra"))).await?;
-        ensure!(initialized.code == Some(0), "{initialized:?}");
-        self.start_until("serve", "ready api=").await
-    }
-}
+use crate::support::machine::Machine;
 
 #[tokio::test]
 async fn failed_init_does_not_prevent_the_corrected_command() -> anyhow::Result<()> {
@@ -199,4 +122,34 @@ fn ensure_private(path: &Path) -> anyhow::Result<()> {
     ensure!(mode == expected, "{} has mode {mode:o}", path.display());
     let mut children = fs::read_dir(path).into_iter().flatten();
     children.try_for_each(|child| ensure_private(&child?.path()))
+}
+
+#[tokio::test]
+async fn nodes_that_run_the_same_command_form_a_cluster() -> anyhow::Result<()> {
+    let machines = [Machine::new()?, Machine::new()?, Machine::new()?];
+    let generate = "bootstrap-secret --site fra --site sha --site iad --format file";
+    let secret = machines[0].run(generate).await?;
+    secret.ensure_stderr("recovery key: antr_")?;
+    let peers = machines.each_ref().map(|it| it.peer.as_str()).join(",");
+    let shared = format!(
+        "--set cluster.bootstrap_file=bootstrap.toml --set cluster.bootstrap_node=fra-n1 \
+         --set cluster.join={peers}"
+    );
+    let mut nodes = Vec::new();
+    for (machine, site) in machines.iter().zip(["fra", "sha", "iad"]) {
+        fs::write(machine.path("bootstrap.toml"), &secret.stdout)?;
+        nodes.push(machine.spawn(&format!("{shared} {}", machine.flags(site)))?);
+    }
+    for node in &mut nodes {
+        node.wait_until_serving().await?;
+    }
+    let members = ["fra-n1", "sha-n1", "iad-n1"];
+    nodes[2].ensure_prints("node list", &members).await?;
+
+    // The bootstrap node loses its volume. It must not create a second cluster.
+    nodes.remove(0).kill().await?;
+    fs::remove_dir_all(machines[0].path("data"))?;
+    let flags = format!("{shared} {}", machines[0].flags("fra"));
+    let _replacement = machines[0].serve(&flags).await?;
+    nodes[0].ensure_prints("node list", &["fra-n1-r1"]).await
 }

@@ -2,6 +2,7 @@
 //!
 //! If a test panics, its cluster prints the nodes' logs. `testkit` starts the processes.
 
+pub mod machine;
 pub mod people;
 pub mod raw;
 
@@ -70,6 +71,12 @@ pub struct CommandOutput {
 }
 
 impl CommandOutput {
+    /// Returns standard output, or an error that names the command `line` unless it succeeded.
+    pub fn into_stdout(self, line: &str) -> anyhow::Result<String> {
+        ensure!(self.code == Some(0), "`antiphon {line}` failed: {self:?}");
+        Ok(self.stdout)
+    }
+
     /// Fails unless standard error contains `text`.
     pub fn ensure_stderr(&self, text: &str) -> anyhow::Result<()> {
         anyhow::ensure!(self.stderr.contains(text), "expected {text:?} in {self:?}");

@@ -466,8 +466,12 @@ mod tests {
         };
         state.nodes.insert(NodeId(3), node);
         let held = state.buckets.held_by(TWO);
-        let (sender, control) = watch::channel(Arc::new(state));
+        let (sender, control) = watch::channel(Arc::new(state.clone()));
         let registry = ControlRegistry::new(control.into());
+        // The node's version counts only once the upgrade is finalized.
+        assert_eq!(registry.machine_version(3), Some(MachineVersion(1)));
+        state.cluster_version = MachineVersion(2);
+        sender.send_replace(Arc::new(state));
         assert_eq!(registry.machine_version(3), Some(MachineVersion(2)));
         assert_eq!(registry.machine_version(4), None);
         assert_eq!(registry.buckets(TWO), Some(held));

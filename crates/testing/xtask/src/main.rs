@@ -1,9 +1,10 @@
-//! Repository checks, run as `cargo xtask check|fix|tidy|layers`.
+//! Repository checks and release packaging, run as `cargo xtask check|fix|tidy|layers|dist`.
 //!
 //! `tidy` lints the files that `tree` loads, `layers` checks crate dependencies, and `gate` runs
 //! rustfmt and clippy. Each check prints all of its findings and exits with status 1 if there are
-//! any. xtask does not depend on any other workspace crate.
+//! any. `dist` builds the release packages. xtask does not depend on any other workspace crate.
 
+mod dist;
 mod finding;
 mod gate;
 mod layers;
@@ -18,11 +19,14 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 
-const USAGE: &str = "usage: cargo xtask check|fix|tidy|layers
+const USAGE: &str = "usage: cargo xtask check|fix|tidy|layers|dist
   check   run rustfmt, clippy, tidy and layers without modifying files
   fix     apply automatic clippy and rustfmt fixes
   tidy    run the project-specific lints on every file
-  layers  check the dependencies between crates";
+  layers  check the dependencies between crates
+  dist    build the release packages
+            --binary PATH  package this binary instead of building one
+            --out DIR      write to DIR instead of target/dist-packages";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -31,6 +35,9 @@ fn main() -> ExitCode {
         ["fix"] => gate::fix(&root()),
         ["tidy"] => tidy(&root()),
         ["layers"] => layers(&root()),
+        ["dist", ref flags @ ..] if let Some(options) = dist::Options::parse(flags) => {
+            dist::run(&root(), &options).map(|()| true)
+        }
         _ => {
             eprintln!("{USAGE}");
             return ExitCode::from(2);

@@ -1,0 +1,47 @@
+name: Nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  full:
+    name: ${{ matrix.part }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [gate, features, chaos, channels, browser, interop, seeds, determinism, archive, mutants, fuzz]
+    env:
+      PART: ${{ matrix.part }}
+      # These parts create namespaces, mount file systems or start mail servers.
+      NEEDS_ROOT: ${{ contains(fromJSON('["chaos", "channels", "interop"]'), matrix.part) }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The upgrade test builds an earlier commit.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: ./.github/actions/setup
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - if: env.NEEDS_ROOT == 'false'
+        run: .ci/full "$PART"
+      - if: env.NEEDS_ROOT == 'true'
+        run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/full "$PART"
+      - if: failure()
+        run: sudo chown -R "$USER" target
+      - if: failure()
+        uses: actions/upload-artifact@v5
+        with:
+          name: logs-${{ matrix.part }}
+          path: |
+            target/*.log
+            target/chaos*/**/*.log
+            crates/testing/fuzz/corpus/*.broke.pack

@@ -1,0 +1,93 @@
+# Three sites, Prometheus and Grafana on one machine. See docs/how-to/containers.md.
+#
+#   ./init.sh
+#   docker compose up --detach
+#
+# The API and the dashboards have no TLS here, so their ports are published only on the loopback address.
+name: antiphon
+
+x-node: &node
+  image: ${ANTIPHON_IMAGE:-antiphon:0.2.0}
+  restart: unless-stopped
+  read_only: true
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
+  stop_grace_period: 15s
+  ulimits:
+    nofile: 65536
+  secrets: [bootstrap]
+
+x-environment: &environment
+  ANTIPHON_CLUSTER_BOOTSTRAP_FILE: /run/secrets/bootstrap
+  ANTIPHON_CLUSTER_BOOTSTRAP_NODE: fra-n1
+  ANTIPHON_CLUSTER_JOIN: fra:7401,sha:7401,iad:7401
+  ANTIPHON_CLUSTER_PROFILE: lan
+  ANTIPHON_TLS_API: proxy
+
+services:
+  fra:
+    <<: *node
+    environment:
+      <<: *environment
+      ANTIPHON_SITE_NAME: fra
+      ANTIPHON_LISTEN_ADVERTISE_API: 127.0.0.1:7400
+      ANTIPHON_LISTEN_ADVERTISE_PEER: fra:7401
+      ANTIPHON_LISTEN_PUBLIC_URL: http://127.0.0.1:7400
+    ports: ["127.0.0.1:7400:7400"]
+    volumes: ["fra:/var/lib/antiphon", "backups:/var/backups/antiphon"]
+
+  sha:
+    <<: *node
+    environment:
+      <<: *environment
+      ANTIPHON_SITE_NAME: sha
+      ANTIPHON_LISTEN_ADVERTISE_API: 127.0.0.1:7410
+      ANTIPHON_LISTEN_ADVERTISE_PEER: sha:7401
+      ANTIPHON_LISTEN_PUBLIC_URL: http://127.0.0.1:7410
+    ports: ["127.0.0.1:7410:7400"]
+    volumes: ["sha:/var/lib/antiphon", "backups:/var/backups/antiphon"]
+
+  iad:
+    <<: *node
+    environment:
+      <<: *environment
+      ANTIPHON_SITE_NAME: iad
+      ANTIPHON_LISTEN_ADVERTISE_API: 127.0.0.1:7420
+      ANTIPHON_LISTEN_ADVERTISE_PEER: iad:7401
+      ANTIPHON_LISTEN_PUBLIC_URL: http://127.0.0.1:7420
+    ports: ["127.0.0.1:7420:7400"]
+    volumes: ["iad:/var/lib/antiphon", "backups:/var/backups/antiphon"]
+
+  prometheus:
+    image: prom/prometheus:v3.5.0
+    restart: unless-stopped
+    ports: ["127.0.0.1:9090:9090"]
+    volumes:
+      - ./prometheus.yml:/etc/prometheus/prometheus.yml:ro
+      - ../alerts.yml:/etc/prometheus/alerts.yml:ro
+      - prometheus:/prometheus
+
+  grafana:
+    image: grafana/grafana:12.1.0
+    restart: unless-stopped
+    environment:
+      GF_AUTH_ANONYMOUS_ENABLED: "true"
+      GF_AUTH_DISABLE_LOGIN_FORM: "true"
+      GF_SECURITY_DISABLE_INITIAL_ADMIN_CREATION: "true"
+      GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/grafana/dashboards/antiphon.json
+    ports: ["127.0.0.1:3000:3000"]
+    volumes:
+      - ./grafana/datasources.yml:/etc/grafana/provisioning/datasources/antiphon.yml:ro
+      - ./grafana/dashboards.yml:/etc/grafana/provisioning/dashboards/antiphon.yml:ro
+      - ../dashboards:/etc/grafana/dashboards:ro
+
+secrets:
+  bootstrap:
+    file: secrets/bootstrap.toml
+
+volumes:
+  fra:
+  sha:
+  iad:
+  backups:
+  prometheus:

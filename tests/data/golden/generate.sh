@@ -1,0 +1,160 @@
+#!/usr/bin/env bash
+# Writes the golden files of a release to VERSION.tar.gz in this directory. README.md describes them.
+#
+# Usage: generate.sh ANTIPHON_BINARY [FIRST_PORT]
+#
+# Requires curl and jq. Takes eleven minutes, because a conversation is archived ten minutes after it ends.
+set -euo pipefail
+
+antiphon=$(realpath "${1:?usage: generate.sh ANTIPHON_BINARY [FIRST_PORT]}") port=${2:-17800}
+here=$(realpath "$(dirname "$0")")
+version=$("$antiphon" --version | cut -d ' ' -f 2)
+
+# Tiny segments and frequent snapshots fill the journal with little data. Retention is as long as possible.
+export ANTIPHON_LIMITS_LOG_SEGMENT_MIB=0 ANTIPHON_RAFT_SNAPSHOT_THRESHOLD_MIB=0 ANTIPHON_RAFT_TRAILING_ENTRIES=0
+export ANTIPHON_STORAGE_ARCHIVE_RETENTION_DAYS=3650 ANTIPHON_STORAGE_JOURNAL_RETENTION_DAYS=3650
+export ANTIPHON_AUDIT_RETENTION_DAYS=3650 ANTIPHON_WEBHOOKS_ALLOWED_NETWORKS=127.0.0.1/32
+source "$here/../../interop/three-nodes.sh"
+export ANTIPHON_ADDR=127.0.0.1:$port ANTIPHON_TOKEN=$admin_token
+cd "$work"
+mkdir golden
+
+# Usage: api SERVICE/METHOD FIELDS
+api() {
+    curl --silent --show-error --fail-with-body --header "authorization: Bearer $ANTIPHON_TOKEN" \
+        --json "{\"requestId\": \"request-$RANDOM-$RANDOM\", $2}" "${urls[0]}/antiphon.$1"
+}
+
+# Usage: open CUSTOMER TEXT
+open() {
+    api api.v1.ConversationService/Open "\"account\": \"golden\", \"queue\": \"golden\", \"language\": \"de\",
+        \"customer\": \"$1\", \"text\": \"$2\"" | jq --exit-status --raw-output .conversationId
+}
+
+# Usage: send CONVERSATION TEXT
+send() {
+    api api.v1.ConversationService/Send "\"conversationId\": \"$1\", \"text\": \"$2\""
+}
+
+configure_routing() {
+    cat "$here/../../../deploy/routing.toml" - >routing.toml <<'TOML'
+[channel_account.golden]
+channel = "email"
+site = "fra"
+queue = "golden"
+
+[queue.golden]
+skills = { account = 5 }
+languages = { de = 5 }
+overflow = [{ after = "10m", any_agent = true }]
+when_isolated = "spool"
+TOML
+    "$antiphon" routing apply routing.toml --yes
+    "$antiphon" attachment settings --retention-days 3650
+}
+
+# Stores records of the services, in the control group and in the cell of fra.
+add_records() {
+    echo 'correct horse battery staple' | "$antiphon" user add maria --role admin --password-stdin
+    "$antiphon" api-key create crm --scope cluster:read >golden/api-key
+    echo 'not a real secret' | "$antiphon" secret set crm-signing-key
+    "$antiphon" customer create golden:erika --name 'Erika Mustermann' --tags vip --field plan=gold
+    "$antiphon" canned-reply set thanks 'Thank you for waiting.'
+    "$antiphon" widget set web-de --title 'Acme Hilfe'
+    "$antiphon" webhook add http://127.0.0.1:9/ --type 'agent.*' --description 'Agent feed' >/dev/null
+    echo "whsec_$(head -c 24 /dev/zero | base64)" |
+        "$antiphon" channel set mail-us --adapter custom --option api_url=http://127.0.0.1:9 --secret secret
+    "$antiphon" hotline set phone-us --number +18005550100 --source 192.0.2.0/24 --pbx iad,sip:help@192.0.2.5,1
+    "$antiphon" callback settings web-de --phone true
+    "$antiphon" wallboard thresholds --waiting 42
+    "$antiphon" team-chat post all 'Good morning'
+    "$antiphon" playbook set storm --description 'Bad weather' --offer-callbacks
+    "$antiphon" incident resolve "$("$antiphon" incident open 'Payments are slow' --accounts web-us)"
+}
+
+replay_dialogues() {
+    head -n 2 "$here/../dialogues-en.jsonl" >dialogues.jsonl
+    "$antiphon" replay dialogues.jsonl --yes
+}
+
+# Ends a conversation that has an attachment and a tag, and a few that agents have answered.
+add_ended_conversations() {
+    local id file
+    id=$(open erika 'Wo ist mein Paket? 包裹在哪里？')
+    echo 'Order 4711: one teapot' >receipt.txt
+    file=$("$antiphon" attachment upload "$id" receipt.txt)
+    api api.v1.ConversationService/Send "\"conversationId\": \"$id\", \"text\": \"Hier ist der Beleg.\",
+        \"attachments\": [{\"id\": \"$file\"}]"
+    "$antiphon" conversation tag "$id" --add delivery
+    "$antiphon" conversation close "$id" --reason solved --yes
+    echo "$id" >golden/archived-id
+    echo "$file" >golden/attachment-id
+    replay_dialogues
+}
+
+is_archived() {
+    "$antiphon" conversation search --account golden --customer erika --output json | grep -q "$(<golden/archived-id)"
+}
+
+# Release 0.1.0 has no backups.
+add_backups() {
+    [[ $version != 0.1.0 ]] || return 0
+    sed -n 's/^recovery key: //p' init.log >golden/recovery-key
+    "$antiphon" backup configure --to "$work/golden/backup-encrypted" --every off --encrypt true
+    "$antiphon" backup create
+    "$antiphon" backup configure --to "$work/golden/backup-plain" --encrypt false
+    "$antiphon" backup create
+}
+
+# Usage: force_snapshot GROUP COMMAND...
+# Repeats a command that writes to the group's log until the group takes a snapshot.
+force_snapshot() {
+    local pattern=fra/snapshots/000000000$1-*.snap before
+    before=$(echo $pattern)
+    while [[ $(echo $pattern) == "$before" ]]; do
+        "${@:2}" >/dev/null 2>padding.log || { cat padding.log >&2 && exit 1; }
+    done
+}
+
+# Moves everything so far into snapshots, and then fills the log again, so that both have something to decode.
+add_snapshots() {
+    local padding
+    padding=$(printf '%02000d' 0)
+    force_snapshot 0 "$antiphon" canned-reply set padding "$padding"
+    force_snapshot 1 "$antiphon" customer update golden:erika --field "padding=${padding::200}"
+    echo 'correct horse battery staple' | "$antiphon" user add sam --role supervisor --password-stdin
+    replay_dialogues
+    send "$(<golden/open-id)" 'Ich habe eine Frage.'
+}
+
+spool_message() {
+    send "$(<golden/open-id)" 'Sind Sie noch da?' || true
+    [[ $("$antiphon" spool list fra-n1) == *max* ]]
+}
+
+# Cuts fra off, so that it spools a message, and then makes it a cluster of its own.
+isolate_and_stop() {
+    kill -KILL "${pids[1]}" "${pids[2]}"
+    # The leader appends this message to its log before it notices that it has no quorum.
+    send "$(<golden/open-id)" 'Hallo?' || true
+    await_cluster spool_message
+    kill "${pids[0]}"
+    wait "${pids[0]}"
+    "$antiphon" recover --config fra.toml --accept-data-loss
+    mv fra golden/data
+}
+
+configure_routing
+add_records
+add_ended_conversations
+sleep 600
+await_cluster is_archived
+open max 'Guten Tag' >golden/open-id
+add_snapshots
+add_backups
+isolate_and_stop
+# Retention also deletes the oldest segments first. Two are enough, and keep the file small.
+printf '%s\n' golden/data/journal/*.wal | head -n -2 | xargs rm -f
+ls golden/data/{archive/1/*.seg,attachments/*,journal/*.wal} >/dev/null
+tar --create --directory golden --sort name --owner 0 --group 0 --numeric-owner . | gzip -9 >"$here/$version.tar.gz"
+echo "wrote $here/$version.tar.gz"

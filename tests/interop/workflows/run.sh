@@ -1,0 +1,28 @@
+#!/usr/bin/env bash
+# Checks the GitHub workflows and issue forms. The workflows themselves run only on GitHub.
+#
+# Usage: run.sh
+#
+# Uses `actionlint` and `shellcheck` from the PATH, or else installs them from conda-forge with micromamba.
+set -euo pipefail
+cd "$(dirname "$0")/../../.."
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+
+if ! command -v actionlint >/dev/null || ! command -v shellcheck >/dev/null; then
+    micromamba create --yes --quiet --prefix "$work/tools" --channel conda-forge actionlint=1.7.12 shellcheck
+    PATH=$work/tools/bin:$PATH
+fi
+actionlint
+shellcheck deploy/debian/{postinst,postrm,prerm}
+
+python3 -m venv "$work/venv"
+"$work/venv/bin/pip" install --quiet check-jsonschema==0.35.0
+"$work/venv/bin/check-jsonschema" --quiet --builtin-schema github-issue-forms .github/ISSUE_TEMPLATE/*.yml
+"$work/venv/bin/check-jsonschema" --quiet --builtin-schema github-actions .github/actions/*/action.yml
+
+# The nightly workflow has one job for each part of `.ci/full`.
+diff <(sed -n 's/^parts=(\(.*\))$/\1/p' .ci/full | tr ' ' '\n' | sort) \
+    <(sed -n 's/^ *part: \[\(.*\)\]$/\1/p' .github/workflows/nightly.yml | tr -d ' ' | tr , '\n' | sort) ||
+    { echo "nightly.yml and .ci/full list different parts" >&2 && exit 1; }
+echo "workflows: ok"
