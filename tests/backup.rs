@@ -146,9 +146,7 @@ async fn restored_cluster_keeps_credentials_and_refuses_old_tokens() -> anyhow::
     node.ensure_prints("secret list", &["crm-key"]).await?;
     node.run("backup list", "").await?.ensure_stderr("paused")?;
     node.succeed("backup resume").await?;
-    let request = node.next_channel_request("web-de").await?;
-    ensure!(request.contains(BOT_TOKEN), "{request}");
-    Ok(())
+    node.ensure_channel_secrets("web-de").await
 }
 
 #[tokio::test]

@@ -63,8 +63,7 @@ async fn check_content(machine: &Machine, node: &Node<'_>) -> anyhow::Result<()>
         .await?;
     let whoami = node.whoami(&saved(machine, "api-key")?).await?;
     ensure!(whoami.stdout.contains("crm"), "{whoami:?}");
-    let request = node.next_channel_request("mail-us").await?;
-    ensure!(request.contains("webhook-signature: v1,"), "{request}");
+    node.ensure_channel_secrets("mail-us").await?;
 
     let id = saved(machine, "archived-id")?;
     let search = "conversation search --account golden --customer erika";

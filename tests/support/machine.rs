@@ -11,7 +11,7 @@ use anyhow::{Context as _, bail, ensure};
 use tempfile::TempDir;
 use testkit::cluster::free_port;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
@@ -207,17 +207,11 @@ impl Node<'_> {
         self.machine.run(&line).await
     }
 
-    /// Points a channel account at a listener, and returns the head of the first request to arrive.
-    /// The node can send one only if it can decrypt the account's secrets.
-    pub async fn next_channel_request(&self, account: &str) -> anyhow::Result<String> {
-        let listener = TcpListener::bind("127.0.0.1:0").await?;
-        let address = listener.local_addr()?;
-        let set = format!("channel set {account} --option api_url=http://{address}");
-        self.succeed(&set).await?;
-        let (stream, _) = with_timeout("the channel's request", listener.accept()).await??;
-        let (mut reader, mut head) = (BufReader::new(stream), String::new());
-        while with_timeout("a header", reader.read_line(&mut head)).await?? > "\r\n".len() {}
-        Ok(head)
+    /// Fails unless the node can decrypt a channel account's secrets. A change of any setting decrypts
+    /// them, in order to validate the adapter's options.
+    pub async fn ensure_channel_secrets(&self, account: &str) -> anyhow::Result<()> {
+        let set = format!("channel set {account} --hotline 5550142");
+        self.succeed(&set).await.map(drop)
     }
 
     /// Kills the node, and waits until it has released its data directory.

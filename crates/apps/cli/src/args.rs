@@ -602,7 +602,8 @@ mod tests {
             .get_subcommands()
             .map(clap::Command::get_name)
             .collect();
-        let expected = "dev init serve join token key recover login logout whoami context user \
+        let expected = "dev init serve join token bootstrap-secret backup upgrade key recover \
+         login logout whoami context user \
          api-key secret status verify preflight routing intents wallboard queue agent shift \
          conversation customer canned-reply attachment team-chat site node spool layout drill incident playbook cell replay widget channel hotline callback webhook event config \
          log whatif report audit support-bundle completion man version";
