@@ -11,7 +11,6 @@ use anyhow::{Context as _, bail, ensure};
 use tempfile::TempDir;
 use testkit::cluster::free_port;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
@@ -158,9 +157,10 @@ pub struct Node<'a> {
 
 impl Node<'_> {
     /// Waits until the node listens and every cell answers.
+    #[allow(clippy::disallowed_types, reason = "the node is a real process")]
     pub async fn wait_until_serving(&mut self) -> anyhow::Result<()> {
         let machine = self.machine;
-        let is_listening = || async { TcpStream::connect(&machine.api).await.is_ok() };
+        let is_listening = || async { tokio::net::TcpStream::connect(&machine.api).await.is_ok() };
         tokio::select! {
             biased;
             ended = self.process.wait() => bail!("the node ended with {}", ended?),

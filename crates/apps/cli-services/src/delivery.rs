@@ -139,7 +139,7 @@ async fn show(conn: &CliConnection, id: String, terminal: Terminal) -> Result<()
     match found.window_ends_wall_ms {
         0 => {}
         // The window of a customer who has never written counts from the start of Unix time.
-        ..YEAR_MS => row("window ends", "closed: the customer has not written".into()),
+        1..YEAR_MS => row("window ends", "closed: the customer has not written".into()),
         end_ms => row("window ends", format_timestamp(end_ms)),
     }
     if let Some(left) = found.replies_left {
