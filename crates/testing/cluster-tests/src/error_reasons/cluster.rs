@@ -49,6 +49,7 @@ pub(super) async fn trigger_reasons() -> ObservedReasons {
         api_address: "127.0.0.1:1".to_owned(),
         peer_address: "127.0.0.1:2".to_owned(),
         version: control_state::VERSION.to_owned(),
+        machine_version: types::version::NEWEST_VERSION.0,
         ..JoinRequest::default()
     };
     let other = JoinRequest {
