@@ -133,7 +133,12 @@ async fn restored_cluster_keeps_credentials_and_refuses_old_tokens() -> anyhow::
     let listed = new.succeed("backup list --from backups").await?;
     ensure!(listed.contains(&id), "{listed}");
     new.succeed(&format!("backup verify {id} {SOURCE}")).await?;
-    new.succeed(&restore_command(&new)).await?;
+    let restored = new.run(&restore_command(&new)).await?;
+    ensure!(
+        !restored.stderr.contains("ignores the pause"),
+        "{restored:?}"
+    );
+    restored.into_stdout("backup restore")?;
     let node = new.serve("").await?;
     node.succeed("verify").await?;
     let show = format!("conversation show {conversation}");
@@ -146,6 +151,8 @@ async fn restored_cluster_keeps_credentials_and_refuses_old_tokens() -> anyhow::
     node.ensure_prints("secret list", &["crm-key"]).await?;
     node.run("backup list", "").await?.ensure_stderr("paused")?;
     node.succeed("backup resume").await?;
+    let rotated = node.run("backup rotate-key --yes", "").await?;
+    rotated.ensure_stderr("antiphon key rotate")?;
     node.ensure_channel_secrets("web-de").await
 }
 
@@ -201,8 +208,38 @@ async fn unusable_destination_fails_the_backup_and_not_the_service() -> anyhow::
     let is_failed = listed.contains("failed") && !listed.contains("complete");
     ensure!(is_failed, "{listed}");
     open(&machine, &node, "erika").await?;
+    node.run("status", "")
+        .await?
+        .ensure_stderr("the latest backup")?;
+    for (line, problem) in [
+        ("backup configure --every 1s", "from 1m to 31d"),
+        ("backup configure --to $PWD/data/backups", "data directory"),
+    ] {
+        node.run(line, "").await?.ensure_stderr(problem)?;
+    }
+    for (line, problem) in [
+        ("bootstrap-secret --site a --secret-name A:b", "lowercase"),
+        ("bootstrap-secret --site a --data absent", "absent"),
+        ("init --single-node --site fra,sha --data new", "one site"),
+    ] {
+        machine.run(line).await?.ensure_stderr(problem)?;
+    }
 
     fs::remove_file(machine.path("backups"))?;
     let id = back_up(&node, true).await?;
     node.ensure_prints("backup verify", &[&id]).await
+}
+
+#[tokio::test]
+async fn restore_on_another_node_names_what_is_absent() -> anyhow::Result<()> {
+    let machine = machine_with_backup(false).await?;
+    let restore = format!("{} --set node.name=fra-new", restore_command(&machine));
+    ensure_refused(&machine, &format!("{restore} --cell c1,c9"), "NOT_FOUND").await?;
+    machine
+        .run(&restore)
+        .await?
+        .ensure_stderr("restored backup")?;
+    let node = machine.serve("").await?;
+    let resumed = node.run("backup resume --yes", "").await?;
+    resumed.ensure_stderr("fra-n1 is not in this cluster")
 }

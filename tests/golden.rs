@@ -165,13 +165,34 @@ async fn old_data_format_is_kept_until_the_upgrade_is_finalized() -> anyhow::Res
 }
 
 #[tokio::test]
+async fn restore_of_the_first_data_format_warns_that_its_release_ignores_the_pause()
+-> anyhow::Result<()> {
+    let machine = unpack("0.1.0")?;
+    let node = serve(&machine).await?;
+    let key = node.succeed("backup rotate-key --yes").await?;
+    fs::write(machine.path("recovery-key"), key.trim())?;
+    node.succeed("backup configure --to $PWD/backups").await?;
+    node.succeed("backup create").await?;
+    node.kill().await?;
+    fs::remove_dir_all(machine.path("data"))?;
+    let flags = machine.flags("fra");
+    let restore = format!("backup restore --from backups --recovery-key-file recovery-key {flags}");
+    let restored = machine.run(&restore).await?;
+    restored.ensure_stderr("release 0.1.0 can run on this data and ignores the pause")
+}
+
+#[tokio::test]
 async fn newer_data_format_is_refused_with_the_release_that_it_needs() -> anyhow::Result<()> {
     let machine = unpack("0.2.0")?;
     fs::write(machine.path("data/format"), "999 47.1.0\n")?;
     let before = machine.files()?;
     let flags = machine.flags("fra");
-    for command in ["serve", "recover --accept-data-loss"] {
-        let refused = machine.run(&format!("{command} {flags}")).await?;
+    for command in [
+        format!("serve {flags}"),
+        format!("recover --accept-data-loss {flags}"),
+        "verify --data data".to_owned(),
+    ] {
+        let refused = machine.run(&command).await?;
         refused.ensure_stderr("needs Antiphon 47.1.0 or later")?;
         refused.ensure_stderr("reason: RELEASE_TOO_OLD")?;
         ensure!(machine.files()? == before, "{command} changed the data");

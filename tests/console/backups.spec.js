@@ -95,11 +95,14 @@ test("the admin of a single node is warned, configures backups and verifies one"
   const json = { backups: backups.map((backup) => ({ ...backup, startedWallMs: String(Date.now() - 13 * 3_600_000) })) };
   await page.route(/ListBackups$/, (route) => route.fulfill({ json }));
   await expect(summary(page)).toContainText("The last complete backup is too old.");
+  json.backups[0].error = "3 attachments were unreadable and are missing";
+  await expect(summary(page)).toContainText(/lacks some data.*3 attachments/);
   await page.unroute(/ListBackups$/);
 
   await rm(join(directory, "cell"), { recursive: true });
   await chooseAction(page, "Verify");
   await expect(summary(page)).toContainText("The last backup failed its verification.");
+  await expect(summary(page)).toContainText("Last usable backup: none");
   await writeFile(join(directory, "cell"), "This is not a directory.");
   await press(page, "Back up now");
   await expect(summary(page)).toContainText("The last backup failed.");

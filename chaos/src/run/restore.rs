@@ -249,8 +249,12 @@ async fn write(
         written.push((at_us, Stored::Customer(customer)));
 
         let conversation = checker.guarantees(|it| it.recent(random.next_u64()));
-        let attachment = upload(&admin, &conversation.context("no conversation")?, number).await?;
-        written.push((checker.now_us(), attachment));
+        match upload(&admin, &conversation.context("no conversation")?, number).await {
+            Ok(attachment) => written.push((checker.now_us(), attachment)),
+            // Short-lived customers close their conversations at any moment.
+            Err(error) if error.to_string().contains("CONVERSATION_CLOSED") => {}
+            Err(error) => return Err(error),
+        }
         sleep(WRITE_PAUSE).await;
     }
     Ok(written)

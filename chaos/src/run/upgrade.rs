@@ -143,8 +143,8 @@ impl ScenarioRun<'_> {
         Ok(())
     }
 
-    /// Checks that the old binary exits when it is started on a node's directory, and then returns
-    /// the node to the new binary.
+    /// Checks that the old binary refuses a node's directory, and then returns the node to the new
+    /// binary. Release 0.1.0 does not exit, and halts its replica at the first newer log entry.
     async fn try_old_binary(&mut self, at: usize) -> anyhow::Result<()> {
         self.stop_gracefully(at).await?;
         let (options, cluster) = (self.options, &mut self.injector.cluster);
@@ -152,15 +152,21 @@ impl ScenarioRun<'_> {
         cluster.use_binary(options.old_binary()?);
         cluster.serve(at)?;
         let deadline = Instant::now() + REFUSAL_TIMEOUT;
-        while cluster.is_running(at) && Instant::now() < deadline {
+        let mut has_halted = false;
+        while cluster.is_running(at) && !has_halted && Instant::now() < deadline {
+            has_halted = cluster.log_output(at)[logged_bytes..].contains("by a newer version");
             sleep(POLL_INTERVAL).await;
         }
         let has_exited = !cluster.is_running(at);
         cluster.kill(at).await?;
         let printed = one_line(&cluster.log_output(at)[logged_bytes..]);
-        let ended = if has_exited { "exited" } else { "kept running" };
+        let ended = match (has_exited, has_halted) {
+            (true, _) => "exited",
+            (false, true) => "halted",
+            (false, false) => "kept running",
+        };
         let result = format!("after finalizing, the old binary {ended} and printed: {printed}");
-        self.record_check(has_exited, result);
+        self.record_check(has_exited || has_halted, result);
         self.start_with(at, &options.antiphon).await
     }
 }

@@ -137,7 +137,7 @@ class Guides(unittest.TestCase):
 
         chat = Chat(machines, urls)
         # The clients connect from 127.0.0.1, and the load balancers from their own addresses.
-        self.assertRegex(self.cli("audit list --actor grace --output json"), r"\b127\.0\.0\.1\b")
+        self.assertRegex(self.cli("audit list --principal user:grace --output json"), r"\b127\.0\.0\.1\b")
         machines.follow(page.take("9. Set up monitoring"))
         chat.continues("the backup")
         wait_for("three scraped nodes", lambda: self.query("up{job='antiphon'}") == ["1"] * 3)

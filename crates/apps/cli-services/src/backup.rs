@@ -10,6 +10,7 @@ use cli_core::json;
 use cli_core::table::{format_duration, new_table, or_dash, render_table};
 use cli_core::terminal::Terminal;
 use cli_kit::OutputFormat;
+use proto_api::v1::GetUpgradeRequest;
 
 use crate::args::{BackupConfigureArgs, ClusterBackupCommand, S3Args};
 
@@ -49,6 +50,10 @@ pub async fn run(command: ClusterBackupCommand, terminal: Terminal) -> Result<Ex
                 rotated.recovery_key_id
             );
             eprintln!("earlier backups still need the previous key");
+            eprintln!(
+                "warning: the previous key still opens the cluster key in those backups; if it may be \
+                 known to others, also run: antiphon key rotate"
+            );
         }
         ClusterBackupCommand::Resume { yes, conn } => {
             let conn = CliConnection::from_args(&conn)?;
@@ -65,9 +70,27 @@ pub async fn run(command: ClusterBackupCommand, terminal: Terminal) -> Result<Ex
                     eprintln!("channels, webhooks and scheduled backups are running")
                 }
             }
+            warn_about_absent_writers(&conn).await?;
         }
     }
     Ok(Exit::Ok)
+}
+
+/// Warns about directories whose node has not become part of the restored cluster.
+async fn warn_about_absent_writers(conn: &CliConnection) -> Result<(), CliError> {
+    let current = conn.client.call(api::GetBackupSettingsRequest {}).await?;
+    let nodes = conn.client.call(GetUpgradeRequest {}).await?.nodes;
+    let settings = current.settings.unwrap_or_default();
+    let cells = settings.cells.into_iter().filter_map(|it| it.destination);
+    for api::Destination { url, node, .. } in cells.chain(settings.destination) {
+        if !node.is_empty() && nodes.iter().all(|known| known.node != node) {
+            eprintln!(
+                "warning: backups to {url} fail because its node {node} is not in this cluster; \
+                 choose another: antiphon backup configure --to DIR --node NAME"
+            );
+        }
+    }
+    Ok(())
 }
 
 impl S3Args {
@@ -120,6 +143,7 @@ async fn configure(args: BackupConfigureArgs) -> Result<(), CliError> {
     let read = || conn.client.call(api::GetBackupSettingsRequest {});
     let mut current = read().await?;
     let mut settings = current.settings.clone().unwrap_or_default();
+    let has_new_destination = args.to.as_ref().is_some_and(|url| !url.is_empty());
     merge(&mut settings, args)?;
     if current.settings.as_ref() != Some(&settings) {
         let request = api::SetBackupSettingsRequest {
@@ -134,8 +158,21 @@ async fn configure(args: BackupConfigureArgs) -> Result<(), CliError> {
         OutputFormat::Json => json::print("GetBackupSettingsResponse", &current)?,
         OutputFormat::Table => out!("{}", settings_table(&current)),
     }
+    if has_new_destination {
+        eprintln!("the destination has not been tried yet; to do so: antiphon backup create");
+    }
     warn_if_paused(&current);
     Ok(())
+}
+
+/// Warns if the latest finished backup has failed, is damaged or lacks data. `backups` is ordered
+/// from newest to oldest.
+pub fn warn_if_failing(backups: &[api::Backup]) {
+    let latest = backups.iter().find(|it| it.state() != BackupState::Running);
+    if let Some(latest) = latest.filter(|it| !it.error.is_empty()) {
+        let (id, error) = (&latest.backup_id, &latest.error);
+        eprintln!("warning: the latest backup, {id}, has a problem: {error}");
+    }
 }
 
 /// Tells the operator that a restored cluster has not been resumed yet, if that is so.
@@ -229,7 +266,7 @@ async fn create(
     Ok(exit_for_warning(&backup))
 }
 
-/// Prints the warning of a complete backup that lacks attachments, and returns the exit code.
+/// Prints the warning of a complete backup that lacks data, and returns the exit code.
 pub fn exit_for_warning(backup: &api::Backup) -> Exit {
     if backup.error.is_empty() {
         return Exit::Ok;

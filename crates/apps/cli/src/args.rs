@@ -270,7 +270,7 @@ pub struct NodeConfigArgs {
     #[arg(long, value_name = "CLUSTER")]
     pub name: Option<String>,
     /// Name of this node's site. Overrides `site.name`.
-    #[arg(long, value_name = "SITE")]
+    #[arg(long, value_name = "SITE", value_parser = parse_one_site)]
     pub site: Option<String>,
     /// Region of this node's site. Overrides `site.region`.
     #[arg(long, value_name = "REGION")]
@@ -294,6 +294,14 @@ pub struct NodeConfigArgs {
     /// Override any configuration key, as SECTION.KEY=VALUE. Can be repeated.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub set: Vec<String>,
+}
+
+/// Refuses a list, which other commands take in a flag of the same name.
+fn parse_one_site(text: &str) -> Result<String, &'static str> {
+    match text.contains(',') {
+        true => Err("a node belongs to one site, whose name has no comma"),
+        false => Ok(text.to_owned()),
+    }
 }
 
 /// Arguments of `antiphon init`.

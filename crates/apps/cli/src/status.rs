@@ -47,13 +47,16 @@ pub async fn run(
     }
     if !args.watch {
         let status = fetch().await?;
-        let backups = conn.client.call(backup::v1::GetBackupSettingsRequest {});
-        let (listed, backups) = futures::join!(
+        let settings = conn.client.call(backup::v1::GetBackupSettingsRequest {});
+        let backups = conn.client.call(backup::v1::ListBackupsRequest {});
+        let (listed, settings, backups) = futures::join!(
             providers::fetch(conn),
+            with_timeout(providers::TIMEOUT, settings),
             with_timeout(providers::TIMEOUT, backups)
         );
         print(args, &status, &listed, terminal)?;
-        cli_services::backup::warn_if_paused(&backups.unwrap_or_default());
+        cli_services::backup::warn_if_paused(&settings.unwrap_or_default());
+        cli_services::backup::warn_if_failing(&backups.unwrap_or_default().backups);
         return Ok(exit_for_health(&status));
     }
     loop {

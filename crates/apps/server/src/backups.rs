@@ -74,6 +74,11 @@ impl backup::Replicas for LocalReplicas {
         self.state.latest().cluster_version
     }
 
+    fn dropped_upto(&self, group: u32) -> u64 {
+        let cell = self.cells.voting_replica(CellId(group));
+        cell.map_or(0, |cell| cell.archive.dropped_upto())
+    }
+
     async fn export(&self, group: u32) -> io::Result<ReplicaState> {
         if group == CONTROL_GROUP {
             return export(&self.control, || true).await;

@@ -217,6 +217,15 @@ impl CellArchive {
         self.coverage(0).complete
     }
 
+    /// Returns the log index up to which this node has dropped conversations for lack of space, or 0
+    /// if the cell no longer retains any of them.
+    pub fn dropped_upto(&self) -> u64 {
+        let upto = self.coverage(0).dropped_upto;
+        let is_kept = |range| anti_entropy::is_retained(range, upto);
+        let ranges = self.archive_record().ranges;
+        if ranges.iter().all(is_kept) { 0 } else { upto }
+    }
+
     /// Returns the IDs of up to `LOST_SHOWN_MAX` archived conversations that no member of the cell
     /// can read, and the total number of them.
     fn lost_conversations(&self) -> (Vec<ConversationId>, u64) {

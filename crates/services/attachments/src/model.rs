@@ -79,7 +79,7 @@ impl File {
     pub(crate) fn removal(&self, now_ms: u64) -> Removal {
         Removal {
             blob: self.blob.clone(),
-            in_bucket: self.in_bucket,
+            in_bucket: self.in_bucket || self.was_in_bucket,
             holders: self.holders.clone(),
             due_wall_ms: now_ms,
             expires_wall_ms: now_ms + REMOVAL_MS,

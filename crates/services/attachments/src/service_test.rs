@@ -19,8 +19,8 @@ use requests::errors::{not_leader, refusal};
 use requests::methods::Handlers;
 use service_kit::testing::{self, MemoryStore};
 use service_kit::{
-    Address, ClusterNode, ClusterView, DataSubject, Dispatcher, Event, Files, PeerHandler, Peers,
-    PersonalData, Registry, Runner, principal,
+    Address, CONTROL_GROUP, ClusterNode, ClusterView, DataSubject, Dispatcher, Event, Files,
+    OutboundPause, PeerHandler, Peers, PersonalData, Registry, Runner, Transaction, principal,
 };
 use tokio::time::sleep;
 use tower::ServiceExt as _;
@@ -28,7 +28,8 @@ use types::ids::{AccountId, SiteId};
 use types::routing_config::{Residency, RoutingConfig};
 
 use crate::files::UNCLAIMED_MS;
-use crate::{Attachments, handlers, routes, settings, v1};
+use crate::stored::{File, Removal};
+use crate::{Attachments, DAY_MS, handlers, model, routes, settings, v1};
 
 const SITES: [&str; 3] = ["fra", "iad", "sha"];
 const ACCOUNT: &str = "web-us";
@@ -494,8 +495,8 @@ async fn anonymous_visitors_leave_disk_space_for_others() {
 async fn anonymous_flood_does_not_stop_a_verified_customer() {
     let cluster = Cluster::start();
     let fra = &cluster.nodes[0];
-    let mut writes = service_kit::Transaction::default();
-    writes.put(&crate::stored::File {
+    let mut writes = Transaction::default();
+    writes.put(&File {
         size_bytes: 256 << 20,
         is_unclaimed: true,
         expires_wall_ms: fra.now_ms() + UNCLAIMED_MS,
@@ -519,4 +520,52 @@ async fn anonymous_flood_does_not_stop_a_verified_customer() {
     };
     let path = cluster.call_as(verified, request).await.unwrap().path;
     assert_eq!(cluster.http("PUT", &path, b"a").await.status(), 200);
+}
+
+#[tokio::test(start_paused = true)]
+async fn erasure_of_a_restored_file_also_deletes_its_object_in_the_bucket() {
+    let cluster = Cluster::start();
+    cluster.restrict(&["fra", "iad"]);
+    let (fra, stored) = (&cluster.nodes[0], cluster.put(0).await.unwrap());
+    let id = model::file_id(&model::owner_hash(&owner("ann")), &stored.id);
+    let (store, mut writes) = (&fra.context.store, Transaction::default());
+    let read = async || store.get::<File>(1, &id).await.unwrap().unwrap().value;
+    writes.put(&File {
+        in_bucket: true,
+        holders: Vec::new(),
+        ..read().await
+    });
+    store.commit(1, writes).await.unwrap();
+    fra.sweep().await.unwrap();
+    let file = read().await;
+    assert!(!file.in_bucket && file.holders.len() == 2);
+
+    let subject = DataSubject {
+        identity: owner("ann"),
+        conversation_ids: Vec::new(),
+    };
+    fra.erase(&subject).await.unwrap();
+    sleep(Duration::from_secs(5)).await;
+    // The bucket is unavailable, so the removal is still pending.
+    let pending = store.get::<Removal>(1, &file.blob).await.unwrap();
+    assert!(pending.is_some_and(|it| it.value.in_bucket));
+}
+
+#[tokio::test(start_paused = true)]
+async fn expired_files_are_not_deleted_until_a_restored_cluster_is_resumed() {
+    let cluster = Cluster::start();
+    let (fra, store) = (&cluster.nodes[0], &cluster.nodes[0].context.store);
+    let (mut pause, mut resume) = (Transaction::default(), Transaction::default());
+    pause.put(&OutboundPause::default());
+    store.commit(CONTROL_GROUP, pause).await.unwrap();
+    cluster.put(0).await.unwrap();
+    cluster.clock.advance_ms(3_650 * DAY_MS);
+    sleep(Duration::from_secs(5)).await;
+    fra.sweep().await.unwrap();
+    assert_eq!(cluster.copies().await[0], 1);
+
+    resume.delete::<OutboundPause>(OutboundPause::ID);
+    store.commit(CONTROL_GROUP, resume).await.unwrap();
+    sleep(Duration::from_secs(30)).await;
+    assert_eq!(cluster.copies().await, [0, 0, 0]);
 }

@@ -139,8 +139,8 @@ impl Attachments {
                 .replicate(&file, &residency, (&bytes, false), &kept)
                 .await?;
         }
-        // Only a restore puts a bucket's file on a disk. The old cluster may still need that object.
-        file.in_bucket = false;
+        // Only a restore puts a bucket's file on a disk. The object remains until the file is deleted.
+        file.was_in_bucket |= std::mem::take(&mut file.in_bucket);
         let mut writes = Transaction::default();
         writes.update(found, &file).use_reserve();
         self.context.store.commit(cell, writes).await.map(drop)

@@ -94,6 +94,11 @@ impl Timer for Expiry {
         File::KIND
     }
 
+    /// A restored cluster deletes no expired file until it is resumed.
+    fn is_outbound(&self) -> bool {
+        true
+    }
+
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
         let mut writes = Transaction::default();
         model::delete(&mut writes, &Stored::decode(due)?, self.0.now_ms());

@@ -13,7 +13,9 @@ use types::version::first_release;
 
 use crate::model::{self, MINUTE_MS, SINGLETON};
 use crate::stored::job_request::Job;
-use crate::stored::{CatalogEntry, LocatedPart, Manifest, Prune, Schedule, Settings, WritePart};
+use crate::stored::{
+    CatalogEntry, Inspect, LocatedPart, Manifest, Prune, Schedule, Settings, WritePart,
+};
 use crate::v1::{Backup, BackupSettings, BackupState, Destination, VerificationState};
 use crate::{BackupError, Result, Service};
 
@@ -70,7 +72,7 @@ impl Timer for Runner {
         } else if due.value.is_running() {
             return service.run(due).await;
         } else {
-            writes.update(&due, &service.verify(due.value.clone()).await);
+            writes.update(&due, &service.verify(due.value.clone()).await?);
         }
         store.commit(group, writes).await.map(drop)
     }
@@ -176,7 +178,7 @@ impl Service {
         backup.finished_wall_ms = self.now_ms();
         match result {
             Ok(parts) => {
-                backup.error = model::missing_files_note(parts.iter().flat_map(|it| &it.part));
+                backup.error = model::missing_data_note(parts.iter().flat_map(|it| &it.part));
                 backup.set_state(BackupState::Complete);
                 finished.parts = parts;
             }
@@ -206,17 +208,15 @@ impl Service {
         settings: &BackupSettings,
     ) -> Result<Vec<LocatedPart>> {
         let (backup, catalog) = (entry.facts(), self.catalog().await?);
+        let catalog = Vec::from_iter(catalog.iter().map(|it| &it.value));
         let is_reusable = |it: &&CatalogEntry| {
             let facts = it.facts();
             !entry.full
-                && facts.verification() != VerificationState::Failed
+                && model::unresolved_damage(&catalog).is_empty()
                 && (facts.encrypted, &facts.recovery_key_id)
                     == (backup.encrypted, &backup.recovery_key_id)
         };
-        let mut complete = catalog
-            .iter()
-            .map(|it| &it.value)
-            .filter(|it| it.is_complete());
+        let mut complete = catalog.iter().copied().filter(|it| it.is_complete());
         let parent = complete.next().filter(is_reusable);
         let write = |group| self.write_group(group, &backup, settings, parent);
         let cells = self.cells();
@@ -265,7 +265,9 @@ impl Service {
             return Err(BackupError::Cluster(problem));
         }
         let parent = parent.and_then(|parent| parent.part_in(group, &destination));
-        let node = self.choose_node(group, &destination, parent.map_or("", LocatedPart::node))?;
+        let node = self
+            .choose_writer(group, &destination, parent.map_or("", LocatedPart::node))
+            .await?;
         let job = Job::Write(WritePart {
             backup_id: backup.backup_id.clone(),
             recovery_key_id: backup.recovery_key_id.clone(),
@@ -289,15 +291,48 @@ impl Service {
         groups
     }
 
-    /// Chooses a node that has a replica of the group and may use the destination. The `previous`
-    /// one is preferred, because another node's archive files would have to be uploaded again.
+    /// Chooses the first candidate among those that have dropped the least of the group's archive.
+    async fn choose_writer(
+        &self,
+        group: u32,
+        destination: &Destination,
+        previous: &str,
+    ) -> Result<String> {
+        let nodes = self.candidates(group, destination, previous)?;
+        let mut best = (u64::MAX, &nodes[0]);
+        for node in &nodes {
+            if best.0 == 0 || nodes.len() == 1 {
+                break;
+            }
+            let asked = self.run_job(node, (group, destination), Job::Inspect(Inspect {}));
+            if let Ok(part) = asked.await
+                && part.dropped_upto < best.0
+            {
+                best = (part.dropped_upto, node);
+            }
+        }
+        Ok(best.1.clone())
+    }
+
     fn choose_node(&self, group: u32, destination: &Destination, previous: &str) -> Result<String> {
+        Ok(self.candidates(group, destination, previous)?.remove(0))
+    }
+
+    /// Returns the nodes that have a replica of the group and may use the destination, or fails if
+    /// there are none. The `previous` one is first, because another node's archive files would have
+    /// to be uploaded again.
+    fn candidates(
+        &self,
+        group: u32,
+        destination: &Destination,
+        previous: &str,
+    ) -> Result<Vec<String>> {
         let (members, mut nodes) = (self.replicas.members(group), self.context.cluster.nodes());
         let (only, name) = (destination.node.as_str(), group_name(group));
         nodes.retain(|node| {
             node.is_reachable && members.contains(&node.name) && [&*node.name, ""].contains(&only)
         });
-        let chosen = nodes.into_iter().min_by_key(|node| {
+        nodes.sort_by_key(|node| {
             let is_far = !destination.sites.contains(&node.site);
             (
                 node.name != previous,
@@ -305,7 +340,8 @@ impl Service {
                 node.name != self.context.node_name,
             )
         });
-        chosen.map(|node| node.name).ok_or_else(|| {
+        let names = Vec::from_iter(nodes.into_iter().map(|node| node.name));
+        Some(names).filter(|it| !it.is_empty()).ok_or_else(|| {
             BackupError::Cluster(match only {
                 "" => format!("no replica of {name} is reachable"),
                 _ => format!(
@@ -362,7 +398,7 @@ impl Service {
     }
 
     /// Reads a backup back, and returns its entry with the result.
-    async fn verify(&self, mut entry: CatalogEntry) -> CatalogEntry {
+    async fn verify(&self, mut entry: CatalogEntry) -> Result<CatalogEntry, Refusal> {
         let reads = entry.parts.iter().map(async |located| {
             let (group, destination) = (
                 located.group(),
@@ -380,10 +416,14 @@ impl Service {
         let backup = entry.backup.get_or_insert_default();
         backup.verified_wall_ms = self.now_ms();
         backup.set_verification(VerificationState::Passed);
+        backup.error = model::missing_data_note(entry.parts.iter().flat_map(|it| &it.part));
+        entry.suspect_through.clear();
         if let Err(error) = result {
             backup.set_verification(VerificationState::Failed);
             backup.error = describe(&error);
+            let catalog = self.catalog().await?;
+            entry.suspect_through = catalog.first().map(|it| it.value.id()).unwrap_or_default();
         }
-        entry
+        Ok(entry)
     }
 }

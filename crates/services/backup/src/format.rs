@@ -153,7 +153,8 @@ impl Objects {
 
     /// Returns an object's data, after checking it against its hash.
     pub(crate) async fn get(&self, object: &Object) -> Result<Bytes> {
-        let damaged = |problem| BackupError::Damaged(format!("{} {problem}", object.name));
+        let path = self.storage.path_of(&object.name);
+        let damaged = |problem| BackupError::Damaged(format!("{} {problem}", path.display()));
         let size = usize::try_from(object.size_bytes)
             .unwrap_or(usize::MAX)
             .min(OBJECT_BYTES_MAX);

@@ -1,5 +1,6 @@
 //! The RPCs.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use proto_api::v1::{ErrorReason, Refusal};
@@ -70,6 +71,12 @@ async fn validate(
         let residency = service.replicas.residency(group);
         if let Some(problem) = model::residency_problem(group, &residency, &destination) {
             return Err(refusal(ErrorReason::NotAllowed, problem));
+        }
+        let is_here = destination.shared || destination.node == context.node_name;
+        let is_within = |dir| Path::new(&destination.url).starts_with(dir);
+        if is_here && std::path::absolute(&context.data_dir).is_ok_and(is_within) {
+            let message = "a backup in the node's data directory would be lost together with it";
+            return Err(refusal(ErrorReason::NotAllowed, message));
         }
         let name = format!("secret/{}", destination.secret);
         if is_bucket(&destination)
@@ -168,9 +175,6 @@ async fn verify(
         })?;
         let (mut entry, mut writes) = (found.value.clone(), Transaction::default());
         let backup = entry.backup.get_or_insert_default();
-        if backup.verification() == v1::VerificationState::Failed {
-            backup.error.clear();
-        }
         backup.set_verification(v1::VerificationState::Running);
         writes.update(&found, &entry);
         Ok((

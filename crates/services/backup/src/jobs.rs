@@ -160,6 +160,12 @@ impl Service {
                 futures::try_join!(cluster.sync(), root.sync())?;
                 return Ok(part);
             }
+            Job::Inspect(_) => {
+                return Ok(Part {
+                    dropped_upto: self.replicas.dropped_upto(group),
+                    ..Part::default()
+                });
+            }
             Job::Publish(manifest) => self.publish(&cluster, manifest).await?,
             Job::Verify(part) => {
                 let objects = self.objects_of(&storage, &part).await?;

@@ -121,8 +121,12 @@ pub trait Replicas: Send + Sync + 'static {
     /// Returns the state machine version that the cluster uses.
     fn cluster_version(&self) -> MachineVersion;
 
+    /// Returns the log index up to which this node has deleted a cell's archived conversations for
+    /// lack of space, or 0 if it has all that the cell retains.
+    fn dropped_upto(&self, group: u32) -> u64;
+
     /// Captures the local replica of a group. For a cell, the files in `archive/CELL` then have every
-    /// conversation that has left this state.
+    /// conversation that has left this state, apart from the dropped ones.
     ///
     /// # Errors
     /// Fails if the node has no usable replica, or if its archive is incomplete.

@@ -6,7 +6,7 @@ use prometheus::proto::MetricFamily;
 use service_kit::{ServiceContext, Store};
 use telemetry::metrics::{MetricDesc, MetricKind, Registry};
 
-use crate::model::SINGLETON;
+use crate::model::{self, SINGLETON};
 use crate::stored::{CatalogEntry, Settings};
 
 const fn gauge(name: &'static str, help: &'static str) -> MetricDesc {
@@ -31,7 +31,7 @@ pub const METRICS: &[MetricDesc] = &[
     ),
     gauge(
         "antiphon_backup_failed",
-        "1 if the newest finished backup failed, lacks attachments or failed its verification.",
+        "1 if the newest finished backup failed or lacks data, or if a verification has failed since the newest complete one started.",
     ),
     gauge(
         "antiphon_outbound_paused",
@@ -69,13 +69,14 @@ impl Collector for Gauges {
         let mut finished = records.all::<CatalogEntry>().unwrap_or_default();
         finished.retain(|it| it.value.cluster_id == self.cluster_id && !it.value.is_running());
         let success = finished.iter().rfind(|it| it.value.is_complete());
+        let newest = finished.last().map(|it| it.value.facts());
+        let damaged =
+            model::unresolved_damage(&Vec::from_iter(finished.iter().map(|it| &it.value)));
+        let has_failed = newest.is_some_and(|it| !it.error.is_empty()) || !damaged.is_empty();
         let values = [
             success.map_or(stored.since_wall_ms, |it| it.value.facts().started_wall_ms) / 1_000,
             stored.settings.map_or(0, |it| it.interval_ms) / 1_000,
-            finished
-                .last()
-                .is_some_and(|it| !it.value.facts().error.is_empty())
-                .into(),
+            has_failed.into(),
             self.store.is_outbound_paused().into(),
         ];
         let sample = |(gauge, value): (&IntGauge, u64)| {

@@ -135,16 +135,40 @@ impl BackupSettings {
     }
 }
 
-/// Returns the warning for a complete backup that lacks attachments, or else an empty string.
-pub(crate) fn missing_files_note<'a>(parts: impl IntoIterator<Item = &'a Part>) -> String {
-    match parts
-        .into_iter()
-        .map(|part| u64::from(part.missing_files))
-        .sum()
-    {
-        0u64 => String::new(),
-        missing => format!("{missing} attachments were unreadable and are missing"),
+/// Returns the warning for a complete backup that lacks attachments or archived conversations, or
+/// else an empty string.
+pub(crate) fn missing_data_note<'a>(parts: impl IntoIterator<Item = &'a Part>) -> String {
+    let (mut notes, mut files, mut cells) = (Vec::new(), 0, Vec::new());
+    for part in parts {
+        files += u64::from(part.missing_files);
+        cells.extend((part.dropped_upto > 0).then(|| group_name(part.group)));
     }
+    if files > 0 {
+        notes.push(format!(
+            "{files} attachments were unreadable and are missing"
+        ));
+    }
+    if !cells.is_empty() {
+        notes.push(format!(
+            "the oldest archived conversations of {} were deleted for lack of space and are missing",
+            cells.join(", ")
+        ));
+    }
+    notes.join("; ")
+}
+
+/// Returns the backups whose verification has failed since the newest complete backup started. That
+/// one can share their damage, so it must not be built on.
+pub(crate) fn unresolved_damage(catalog: &[&CatalogEntry]) -> BTreeSet<String> {
+    let complete = catalog.iter().filter(|it| it.is_complete());
+    let newest = complete.map(|it| it.id()).max();
+    let is_unresolved =
+        |it: &&&CatalogEntry| newest.as_ref().is_some_and(|id| *id <= it.suspect_through);
+    catalog
+        .iter()
+        .filter(is_unresolved)
+        .map(|it| it.id())
+        .collect()
 }
 
 /// Returns the ID of a backup that starts now. It sorts after `latest`, even if the clock is behind.
@@ -159,8 +183,13 @@ pub(crate) fn next_id(now_ms: u64, latest: Option<&str>) -> String {
 }
 
 /// Returns the IDs of the backups to keep. `catalog` is ordered from newest to oldest.
+///
+/// Whatever the settings, these include the newest complete backup that has no error.
 pub(crate) fn retained(catalog: &[&CatalogEntry], settings: &BackupSettings) -> BTreeSet<String> {
-    let (mut kept, mut days, mut complete, mut failed) = (BTreeSet::new(), BTreeSet::new(), 0, 0);
+    let mut kept = unresolved_damage(catalog);
+    let is_flawless = |it: &&&CatalogEntry| it.is_complete() && it.facts().error.is_empty();
+    kept.extend(catalog.iter().find(is_flawless).map(|it| it.id()));
+    let (mut days, mut complete, mut failed) = (BTreeSet::new(), 0, 0);
     for backup in catalog.iter().map(|entry| entry.facts()) {
         let is_kept = match backup.state() {
             BackupState::Complete => {

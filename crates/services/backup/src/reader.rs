@@ -1,6 +1,7 @@
 //! Lists, verifies and extracts backups without a cluster.
 
-use std::collections::BTreeSet;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path};
 
 use bytes::Bytes;
@@ -20,13 +21,18 @@ use crate::{BackupError, RecoveryKey, Result, v1};
 pub struct Sources {
     env: Env,
     roots: Vec<Storage>,
+    urls: Vec<String>,
 }
+
+/// The names of the objects in all sources, by cluster ID and group.
+type Listings = BTreeMap<(String, u32), BTreeSet<String>>;
 
 /// A backup that has a manifest.
 pub struct ListedBackup {
     /// The ID of the cluster that made the backup.
     pub cluster_id: String,
-    /// What the manifest says. The state is `FAILED` if the manifest cannot be read.
+    /// What the manifest says. The state is `FAILED` if the manifest cannot be read, or if a part is
+    /// gone.
     pub backup: v1::Backup,
 }
 
@@ -41,6 +47,7 @@ impl Sources {
         Ok(Self {
             env: env.clone(),
             roots,
+            urls: destinations.iter().map(|it| it.url.clone()).collect(),
         })
     }
 
@@ -63,15 +70,16 @@ impl Sources {
         Ok(found)
     }
 
-    /// Lists the backups, newest first. This needs no key, and checks only the manifests.
+    /// Lists the backups, newest first. This needs no key, and checks only the manifests and that
+    /// their parts exist.
     ///
     /// # Errors
     /// Fails if a destination cannot be listed.
     pub async fn list(&self) -> Result<Vec<ListedBackup>> {
-        let mut listed = Vec::new();
+        let (mut listed, mut listings) = (Vec::new(), Listings::new());
         for (backup_id, cluster_id, cluster) in self.manifests().await? {
             let backup = match format::read_manifest(&cluster, &backup_id, None).await {
-                Ok(manifest) => manifest.to_api(),
+                Ok(manifest) => self.check_parts(&manifest, &mut listings).await?,
                 Err(error) => v1::Backup {
                     backup_id,
                     state: v1::BackupState::Failed.into(),
@@ -82,6 +90,41 @@ impl Sources {
             listed.push(ListedBackup { cluster_id, backup });
         }
         Ok(listed)
+    }
+
+    /// Returns what a manifest says, unless a part is absent. A deposed leader can write a manifest
+    /// after its successor has deleted the parts.
+    async fn check_parts(
+        &self,
+        manifest: &Manifest,
+        listings: &mut Listings,
+    ) -> Result<v1::Backup> {
+        let mut backup = manifest.to_api();
+        // The manifest is stored with the last part.
+        let own_url = manifest.parts.last().map(Part::url);
+        for part in &manifest.parts {
+            let names = match listings.entry((manifest.cluster_id.clone(), part.group)) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => {
+                    let mut names = BTreeSet::new();
+                    for root in &self.roots {
+                        let storage = root.child(&manifest.cluster_id);
+                        names.extend(storage.child(&group_name(part.group)).list().await?.files);
+                    }
+                    new.insert(names)
+                }
+            };
+            if part.index.iter().any(|it| names.contains(&it.name)) {
+                continue;
+            }
+            backup.error = part.not_found().to_string();
+            // A part in a destination that was not given may well exist.
+            if own_url == Some(part.url()) || self.urls.iter().any(|url| url == part.url()) {
+                backup.set_state(v1::BackupState::Failed);
+                break;
+            }
+        }
+        Ok(backup)
     }
 
     /// Opens a backup by its ID or by `CLUSTER_ID/BACKUP_ID`, or else the newest one.
@@ -99,13 +142,13 @@ impl Sources {
                 format!("no backup {id}")
             });
             return Err(BackupError::NotFound(format!(
-                "there is {what} in the given places"
+                "there is {what} in the given places; each must be a destination as it was configured"
             )));
         };
         if found.iter().any(|other| other.1 != *cluster_id) {
-            let message =
-                "several clusters have backups here; name one, as BACKUP or CLUSTER/BACKUP";
-            return Err(BackupError::NotFound(message.to_owned()));
+            return Err(BackupError::NotFound(format!(
+                "several clusters have backups here, so name one; the newest is {cluster_id}/{backup_id}"
+            )));
         }
         let manifest = format::read_manifest(cluster, backup_id, Some(&key)).await?;
         if manifest.machine_version > NEWEST_VERSION.0 {
@@ -117,6 +160,19 @@ impl Sources {
             manifest,
             key,
         })
+    }
+}
+
+impl Part {
+    fn url(&self) -> &str {
+        self.summary.as_ref().map_or("", |summary| &summary.url)
+    }
+
+    fn not_found(&self) -> BackupError {
+        let (name, url) = (group_name(self.group), self.url());
+        BackupError::NotFound(format!(
+            "the part {name} is not in the given places; it was written to {url}"
+        ))
     }
 }
 
@@ -132,7 +188,7 @@ impl Manifest {
                 .iter()
                 .filter_map(|it| it.summary.clone())
                 .collect(),
-            error: crate::model::missing_files_note(&self.parts),
+            error: crate::model::missing_data_note(&self.parts),
             encrypted: self.encrypted,
             recovery_key_id: self.recovery_key_id.clone(),
             ..v1::Backup::default()
@@ -162,6 +218,11 @@ impl StoredBackup {
     /// Returns what the manifest says.
     pub fn summary(&self) -> v1::Backup {
         self.manifest.to_api()
+    }
+
+    /// Returns the oldest release that can run on the restored data.
+    pub fn oldest_release(&self) -> &str {
+        &self.manifest.oldest_software_version
     }
 
     /// Returns the backup's cells and the control group.
@@ -205,10 +266,7 @@ impl StoredBackup {
                 return Ok((part, objects));
             }
         }
-        let url = part.summary.clone().unwrap_or_default().url;
-        Err(BackupError::NotFound(format!(
-            "the part {name} is not in the given places; it was written to {url}"
-        )))
+        Err(part.not_found())
     }
 
     /// Reads all of a group's part.

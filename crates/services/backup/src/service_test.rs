@@ -12,12 +12,12 @@ use platform::memory::{self, ManualClock, MemoryDisk};
 use proto_api::rpc::Rpc;
 use proto_api::v1::{ErrorReason, Refusal};
 use service_kit::{
-    CONTROL_GROUP, OutboundPause, Registry, Runner, ServiceContext, Snapshot, StoredFile,
-    StoredFiles, Timer, Transaction, testing,
+    CONTROL_GROUP, ClusterNode, ClusterView, OutboundPause, PeerHandler, Peers, Registry, Runner,
+    ServiceContext, Snapshot, StoredFile, StoredFiles, Timer, Transaction, testing,
 };
 use tokio::time::sleep;
 use types::ids::{MachineVersion, SiteId};
-use types::routing_config::Residency;
+use types::routing_config::{Residency, RoutingConfig};
 use types::version::NEWEST_VERSION;
 
 use crate::storage::write_file;
@@ -25,6 +25,7 @@ use crate::v1::{BackupState, VerificationState};
 use crate::{BackupError, RecoveryKey, ReplicaState, Replicas, Service, Sources, StoredBackup, v1};
 
 const SEGMENT: &str = "archive/1/2027-01-01-0.seg";
+const NODES: [&str; 2] = ["fra-n1", "fra-n2"];
 const HOUR_MS: u64 = 3_600_000;
 
 /// The replicas and the attachments.
@@ -33,6 +34,8 @@ struct World {
     hangs: Mutex<bool>,
     residency: Mutex<Residency>,
     newer_by: Mutex<u32>,
+    /// How much of the archive of cell 1 was deleted for lack of space.
+    dropped_upto: Mutex<u64>,
     /// The attachments of every cell. `None` is one that cannot be read.
     files: Mutex<BTreeMap<&'static str, Option<&'static str>>>,
 }
@@ -48,7 +51,7 @@ impl ports::SnapshotView for Chunks {
 #[async_trait::async_trait]
 impl Replicas for World {
     fn members(&self, _: u32) -> Vec<String> {
-        vec!["fra-n1".to_owned()]
+        NODES.map(str::to_owned).into()
     }
 
     fn residency(&self, group: u32) -> Residency {
@@ -59,6 +62,10 @@ impl Replicas for World {
 
     fn cluster_version(&self) -> MachineVersion {
         MachineVersion(NEWEST_VERSION.0 + *self.newer_by.lock())
+    }
+
+    fn dropped_upto(&self, group: u32) -> u64 {
+        *self.dropped_upto.lock() * u64::from(group == 1)
     }
 
     async fn export(&self, group: u32) -> io::Result<ReplicaState> {
@@ -90,6 +97,55 @@ impl StoredFiles for World {
     }
 }
 
+/// Connects the services of [`NODES`].
+#[derive(Default)]
+struct Network(Mutex<Vec<Arc<dyn PeerHandler>>>);
+
+impl ClusterView for Network {
+    fn routing_config(&self) -> Option<Arc<RoutingConfig>> {
+        None
+    }
+
+    fn first_cell(&self) -> Option<u32> {
+        Some(1)
+    }
+
+    fn cell_for_customer(&self, _: &str, _: &str) -> Result<u32, Refusal> {
+        Ok(1)
+    }
+
+    fn previous_cells(&self, _: &str) -> Vec<u32> {
+        Vec::new()
+    }
+
+    fn nodes(&self) -> Vec<ClusterNode> {
+        let node = |name: &str| ClusterNode {
+            name: name.to_owned(),
+            is_reachable: true,
+            ..ClusterNode::default()
+        };
+        NODES.map(node).into()
+    }
+}
+
+#[async_trait::async_trait]
+impl Peers for Network {
+    fn serve(&self, _: &'static str, handler: &Arc<dyn PeerHandler>) {
+        self.0.lock().push(handler.clone());
+    }
+
+    async fn call(
+        &self,
+        node: &str,
+        _: &'static str,
+        request: Bytes,
+        _: Duration,
+    ) -> Result<Bytes, Refusal> {
+        let handler = self.0.lock()[usize::from(node == NODES[1])].clone();
+        handler.handle(request).await
+    }
+}
+
 struct Fixture {
     context: ServiceContext,
     service: Arc<Service>,
@@ -117,13 +173,18 @@ fn settings() -> v1::BackupSettings {
 impl Fixture {
     /// Creates a node whose timers do not run yet.
     fn new() -> Self {
+        Self::adjusted(|_| {})
+    }
+
+    fn adjusted(adjust: impl FnOnce(&mut ServiceContext)) -> Self {
         let (mut env, clock, disk) = (
             memory::env(39),
             ManualClock::default(),
             MemoryDisk::default(),
         );
         (env.clock, env.disk) = (Arc::new(clock.clone()), Arc::new(disk.clone()));
-        let (context, _) = testing::context(env, config::Config::default());
+        let (mut context, _) = testing::context(env, config::Config::default());
+        adjust(&mut context);
         let (world, mut registry) = (Arc::<World>::default(), Registry::default());
         context.links.stored_files.set(&(world.clone() as _));
         let service = crate::start(&context, &mut registry, world.clone());
@@ -199,6 +260,16 @@ impl Fixture {
     async fn back_up(&self) -> v1::Backup {
         self.start().await.unwrap();
         self.list().await.remove(0)
+    }
+
+    async fn verify(&self, backup_id: &str) {
+        let (request_id, backup_id) = (self.id(), backup_id.to_owned());
+        let request = v1::VerifyBackupRequest {
+            request_id,
+            backup_id,
+        };
+        self.call(request).await.unwrap();
+        self.list().await;
     }
 
     fn key(&self) -> RecoveryKey {
@@ -416,11 +487,7 @@ async fn full_destination_and_lost_data_raise_the_alert() {
     let is_piece = |path: &PathBuf| node.disk.content(path).unwrap().ends_with(b"archived");
     node.disk
         .corrupt(&node.stored().into_iter().find(is_piece).unwrap(), 3, &[1]);
-    let verify = v1::VerifyBackupRequest {
-        request_id: node.id(),
-        backup_id: String::new(),
-    };
-    node.call(verify).await.unwrap();
+    node.verify("").await;
     assert_eq!(
         node.list().await[0].verification(),
         VerificationState::Failed
@@ -542,4 +609,93 @@ async fn invalid_settings_change_nothing() {
             .revision,
         0
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_that_has_dropped_the_least_history_writes_and_the_rest_is_reported() {
+    let network = Arc::<Network>::default();
+    let node = Fixture::adjusted(|it| (it.cluster, it.peers) = (network.clone(), network));
+    let (mut context, other) = (node.context.clone(), Arc::<World>::default());
+    context.node_name = NODES[1].to_owned();
+    crate::register(&context, &mut Registry::default(), other.clone());
+    let mut shared = settings();
+    shared.destination.get_or_insert_default().shared = true;
+    node.configure(shared).await.unwrap();
+    node.lead();
+    for (dropped, writer, is_whole) in [((0, 0), 0, true), ((9, 0), 1, true), ((9, 20), 0, false)] {
+        (*node.world.dropped_upto.lock(), *other.dropped_upto.lock()) = dropped;
+        let backup = node.back_up().await;
+        assert_eq!(backup.parts[0].node, NODES[writer]);
+        assert_eq!(backup.error.is_empty(), is_whole, "{backup:?}");
+    }
+    let offline = node.read(node.key()).await.unwrap().summary();
+    assert!(offline.error.contains("archived conversations of c1 were"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn newest_backup_without_an_error_outlives_the_retention() {
+    let node = Fixture::with(v1::BackupSettings {
+        keep_last: 1,
+        ..settings()
+    })
+    .await;
+    node.back_up().await;
+    let whole = node.back_up().await;
+    node.world.files.lock().insert("lost", None);
+    node.back_up().await;
+    let partial = node.back_up().await;
+    assert_eq!(node.list().await, [partial, whole.clone()]);
+    node.verify(&whole.backup_id).await;
+    assert_eq!(
+        node.list().await[1].verification(),
+        VerificationState::Passed
+    );
+    node.world.files.lock().clear();
+    let next = node.back_up().await;
+    assert_eq!(node.list().await, [next]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_verification_of_an_older_backup_raises_the_alert_until_a_full_backup() {
+    let node = Fixture::with(settings()).await;
+    let mut archive = vec![0; 10_000];
+    node.context.env.random.fill(&mut archive);
+    node.append_to_archive(0, &archive).await;
+    let older = node.back_up().await.backup_id;
+    node.back_up().await;
+    let is_piece = |path: &PathBuf| node.disk.content(path).unwrap().ends_with(&archive);
+    let piece = node.stored().into_iter().find(is_piece).unwrap();
+    node.disk.corrupt(&piece, 3, &[1]);
+    node.verify(&older).await;
+    assert!(node.has_sample("antiphon_backup_failed 1"));
+
+    let full = node.back_up().await;
+    node.read(node.key()).await.unwrap();
+    assert!(node.has_sample("antiphon_backup_failed 0"));
+    // Later backups are incremental again.
+    let next = node.back_up().await;
+    assert!(next.parts[0].uploaded_bytes + 5_000 < full.parts[0].uploaded_bytes);
+}
+
+#[tokio::test(start_paused = true)]
+async fn manifest_whose_parts_were_deleted_is_not_listed_as_complete() {
+    let mut settings = settings();
+    settings.cells.push(v1::CellDestination {
+        cell: "c2".to_owned(),
+        destination: Some(directory("/europe")),
+    });
+    let node = Fixture::with(settings).await;
+    for group in [CONTROL_GROUP, 1, 2].map(service_kit::group_name) {
+        node.back_up().await;
+        let state = async |sources: Sources| sources.list().await.unwrap()[0].backup.state();
+        assert_eq!(state(node.sources().await).await, BackupState::Complete);
+        let one = Sources::open(&node.context.env, &[directory("/backups")], "").await;
+        assert_eq!(state(one.unwrap()).await, BackupState::Complete);
+        for path in node.disk.paths() {
+            if path.parent().is_some_and(|dir| dir.ends_with(&group)) {
+                node.context.env.disk.remove(&path).await.unwrap();
+            }
+        }
+        assert_eq!(state(node.sources().await).await, BackupState::Failed);
+    }
 }

@@ -94,6 +94,11 @@ impl Storage {
         }
     }
 
+    /// Returns a file's path on the disk or within the bucket.
+    pub(crate) fn path_of(&self, name: &str) -> PathBuf {
+        self.path.join(name)
+    }
+
     fn key(&self, name: &str) -> object_store::path::Path {
         self.path.join(name).to_string_lossy().as_ref().into()
     }

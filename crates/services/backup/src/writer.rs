@@ -106,6 +106,7 @@ impl PartWriter<'_> {
                 files: index.files.len() as u64,
             }),
             missing_files,
+            dropped_upto: self.service.replicas.dropped_upto(self.group),
         })
     }
 

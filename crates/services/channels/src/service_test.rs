@@ -8,7 +8,7 @@ use adapters::{
 };
 use proto_api::v1::{ConversationState, ErrorReason, OpenRequest, Principal, Role};
 use requests::errors::{RefusalExt as _, quorum_lost, refusal};
-use service_kit::DataSubject;
+use service_kit::{CONTROL_GROUP, DataSubject, OutboundPause, Transaction};
 
 use crate::fixture_test::{CHAT, Fixture, MAIL, WEB, wait, written};
 use crate::model::{HOUR_MS, identity};
@@ -92,6 +92,21 @@ async fn webhook_is_acknowledged_only_after_commit_and_redelivery_is_ignored() {
     assert_eq!(node.post(CHAT, "signed", hello()).await, 200);
     assert_eq!(node.world.conversations.lock().len(), 1);
     assert_eq!(node.world.messages("c1-1").len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn provider_must_retry_its_webhook_until_a_restored_cluster_is_resumed() {
+    let node = Fixture::start().await;
+    let hello = || vec![Event::Message(written("ann", "hello"))];
+    let (mut pause, mut resume) = (Transaction::default(), Transaction::default());
+    pause.put(&OutboundPause::default());
+    resume.delete::<OutboundPause>(OutboundPause::ID);
+    for (writes, status, conversations) in [(pause, 503, 0), (resume, 200, 1)] {
+        let store = &node.context.store;
+        store.commit(CONTROL_GROUP, writes).await.unwrap();
+        assert_eq!(node.post(CHAT, "signed", hello()).await, status);
+        assert_eq!(node.world.conversations.lock().len(), conversations);
+    }
 }
 
 #[tokio::test(start_paused = true)]

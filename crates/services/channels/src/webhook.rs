@@ -52,6 +52,10 @@ async fn receive(
             None => retry_later(),
         };
     }
+    // A paused cluster cannot download the events' files, so the provider must keep the events.
+    if service.context.store.is_outbound_paused() {
+        return retry_later();
+    }
     let Ok(permit) = service.local(&account).webhooks.clone().try_acquire_owned() else {
         return retry_later();
     };

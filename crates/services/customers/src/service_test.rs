@@ -622,3 +622,16 @@ async fn crm_call_is_signed_and_has_a_deadline() {
     let unanswered = it.call(read).await.unwrap();
     assert!(unanswered.configured && !unanswered.error.is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn change_of_a_profile_replaces_a_pointer_that_a_restore_has_lost() {
+    let node = Fixture::new();
+    node.import(ANN).await;
+    let (id, mut writes) = (node.id_of(MAIL).await, Transaction::default());
+    writes.delete::<Pointer>(&hash_of(&at(MAIL)));
+    node.context.store.commit(2, writes).await.unwrap();
+    assert!(node.get(MAIL).await.is_err());
+    let other = identity("web-us:ann", false);
+    node.add(Role::Admin, &id, other).await.unwrap();
+    assert_eq!(node.id_of(MAIL).await, id);
+}

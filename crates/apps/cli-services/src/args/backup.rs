@@ -106,9 +106,13 @@ pub struct BackupConfigureArgs {
 }
 
 fn parse_interval_ms(text: &str) -> Result<u64, String> {
-    match text.strip_suffix('d').map(str::parse::<u16>) {
-        _ if text == "off" => Ok(0),
-        Some(Ok(days @ 1..)) => Ok(u64::from(days) * 86_400_000),
-        _ => parse_duration(text).map(|duration| duration.as_secs() * 1_000),
+    let seconds = match text.strip_suffix('d').map(str::parse::<u16>) {
+        _ if text == "off" => return Ok(0),
+        Some(Ok(days)) => u64::from(days) * 86_400,
+        _ => parse_duration(text)?.as_secs(),
+    };
+    match (60..=31 * 86_400).contains(&seconds) {
+        true => Ok(seconds * 1_000),
+        false => Err("must be `off`, or from 1m to 31d".to_owned()),
     }
 }

@@ -167,6 +167,10 @@ async fn restore(env: &Env, args: RestoreArgs) -> Result<Exit, CliError> {
     }
     let pending = PendingFile::prepare(&file, &layered)?;
     let backup = open(env, &args.backup).await?;
+    if let Some(unknown) = args.cells.iter().find(|it| !backup.cells().contains(it)) {
+        let message = format!("the backup has no cell c{unknown}");
+        return Err(failure(BackupError::NotFound(message)));
+    }
     let cells = Some(args.cells)
         .filter(|cells| !cells.is_empty())
         .unwrap_or_else(|| backup.cells());
@@ -203,7 +207,13 @@ async fn restore(env: &Env, args: RestoreArgs) -> Result<Exit, CliError> {
     eprintln!(
         "channels, webhooks and scheduled backups are paused; once the old cluster is off: antiphon backup resume"
     );
-    // A warning about attachments does not make the restore a failure.
+    if backup.oldest_release() == "0.1.0" {
+        eprintln!(
+            "warning: release 0.1.0 can run on this data and ignores the pause; to prevent that, \
+             start the node with this release and run: antiphon upgrade finalize"
+        );
+    }
+    // A warning about missing data does not make the restore a failure.
     online::exit_for_warning(&summary);
     Ok(Exit::Ok)
 }

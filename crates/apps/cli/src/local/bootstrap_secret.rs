@@ -14,6 +14,14 @@ pub fn bootstrap_secret(args: &BootstrapSecretArgs) -> Result<Exit, CliError> {
         cluster_keys::token_expiry(&request, 0)
             .map_err(|refused| CliError::usage(refused.message))?;
     }
+    if let Some(dir) = &args.data {
+        std::fs::read_dir(dir).map_err(|error| CliError::unreadable(dir, &error))?;
+    }
+    let is_allowed = |it: char| matches!(it, 'a'..='z' | '0'..='9' | '-' | '.');
+    if args.secret_name.is_empty() || !args.secret_name.chars().all(is_allowed) {
+        let message = "--secret-name must consist of lowercase letters, digits, `-` and `.`";
+        return Err(CliError::usage(message));
+    }
     let production = server::production(Threads::default())?;
     let env = production.env();
     let secret = production.block_on(BootstrapSecret::create(

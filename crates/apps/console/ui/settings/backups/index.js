@@ -15,7 +15,7 @@ import { Page, Panel } from "../kit/page.js";
 import { t as shared } from "../messages.js";
 import { Configure } from "./configure.js";
 import { t } from "./messages.js";
-import { BackupSummary, PATH, RestoredBanner, isComplete, isRunning, loadBackups } from "./state.js";
+import { BackupSummary, PATH, RestoredBanner, isComplete, isRunning, isUsable, loadBackups } from "./state.js";
 
 /** @typedef {import("./state.js").Backups} Backups */
 
@@ -130,7 +130,7 @@ function rotateKey(reload) {
 
 /** @param {{data: Backups, reload: () => void}} props */
 function Recovery({ data, reload }) {
-  const latest = data.backups.find((backup) => isComplete(backup) && backup.verification !== "VERIFICATION_STATE_FAILED");
+  const latest = data.backups.find(isUsable);
   return html`${latest && html`<${Panel} title=${t("restore")} text=${t("restoreText")}>
       <${RestoreCommand} backup=${latest} settings=${data.settings} />
     <//>`}

@@ -15,7 +15,7 @@ import { t } from "./messages.js";
 export const PATH = "/settings/backups";
 /** The number of intervals after which the last complete backup is stale. */
 const STALE_INTERVALS = 2;
-const TONES = { unconfigured: "warn", failing: "bad", damaged: "bad", missing: "warn", stale: "bad", paused: "warn", unscheduled: "warn", current: "ok" };
+const TONES = { unconfigured: "warn", failing: "bad", damaged: "bad", partial: "bad", missing: "warn", stale: "bad", paused: "warn", unscheduled: "warn", current: "ok" };
 
 /** @param {AbortSignal} signal @returns {Promise<Backups>} */
 export async function loadBackups(signal) {
@@ -30,6 +30,9 @@ export async function loadBackups(signal) {
 export const isComplete = ({ state }) => state === "BACKUP_STATE_COMPLETE";
 
 /** @param {backup.Backup} backup */
+export const isUsable = (backup) => isComplete(backup) && backup.verification !== "VERIFICATION_STATE_FAILED";
+
+/** @param {backup.Backup} backup */
 export const isRunning = ({ state }) => state === "BACKUP_STATE_RUNNING";
 
 /** A backup contains what was written before it started. @param {backup.Backup} backup */
@@ -42,6 +45,7 @@ function conditionOf({ settings, backups, pausedAfterRestore }) {
   if (!settings?.destination) return ["unconfigured"];
   if (ended && ended !== complete) return ["failing", ended.error];
   if (complete?.verification === "VERIFICATION_STATE_FAILED") return ["damaged", complete.error];
+  if (complete?.error) return ["partial", complete.error];
   if (pausedAfterRestore) return ["paused"];
   if (!complete) return ["missing"];
   if (intervalMs === 0) return ["unscheduled"];
@@ -51,9 +55,9 @@ function conditionOf({ settings, backups, pausedAfterRestore }) {
 /** Says whether the data is protected. `children` appear at its end. @param {{data: Backups, children?: import("../../lib/preact.js").Children}} props */
 export function BackupSummary({ data, children }) {
   const [condition, error] = conditionOf(data);
-  const [tone, complete] = [TONES[condition], data.backups.find(isComplete)];
+  const [tone, usable] = [TONES[condition], data.backups.find(isUsable)];
   const facts = [
-    complete ? t("lastAge", { age: duration(ageMs(complete), "long") }) : t("lastNone"),
+    usable ? t("lastAge", { age: duration(ageMs(usable), "long") }) : t("lastNone"),
     Number(data.nextWallMs) > 0 && t("nextAt", { time: dateTime(data.nextWallMs) }),
   ];
   return html`<section class="banner backup-summary ${tone}" aria-label=${t("summary")}>
