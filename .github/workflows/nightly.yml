@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [gate, features, chaos, channels, browser, interop, seeds, determinism, archive, mutants, fuzz]
+        part: [gate, features, chaos, upgrade, channels, browser, interop, seeds, determinism, archive, mutants, fuzz]
     env:
       PART: ${{ matrix.part }}
       # These parts create namespaces, mount file systems or start mail servers.

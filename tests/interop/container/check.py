@@ -15,9 +15,14 @@ compose = json.loads((work / "compose.json").read_text())
 services = compose["services"]
 sandbox = Sandbox(work)
 
+# A debug build reads the console's pages from the checkout. A release build must work without them.
+pages = Path("crates/apps/console/ui").resolve()
+is_debug_build = bytes(pages) in (rootfs / "usr/local/bin/antiphon").read_bytes()
+
 
 def start(name):
-    service, mounts = services[name], []
+    service = services[name]
+    mounts = [(pages, str(pages), True)] if is_debug_build else []
     for volume in service["volumes"]:
         source = work / f"volume-{volume['source']}"
         if not source.exists():
@@ -41,6 +46,9 @@ def healthy_targets():
 
 check(int(image["User"].split(":")[0]) != 0, "the image runs as root")
 check("BEGIN CERTIFICATE" in (rootfs / "etc/ssl/certs/ca-certificates.crt").read_text(), "no CA certificates")
+programs = [str(path.relative_to(rootfs)) for path in rootfs.glob("**/*bin/*")]
+check(programs == ["usr/local/bin/antiphon"], f"the image has other programs: {programs}")
+check(set(services) == {"fra", "sha", "iad", "prometheus", "grafana"}, f"unexpected services: {list(services)}")
 for service in services.values():
     for volume in service["volumes"]:
         check(volume["type"] != "bind" or Path(volume["source"]).exists(), f"{volume['source']} does not exist")
@@ -68,7 +76,8 @@ run("promtool", "check", "config", "prometheus.yml", cwd=prometheus)
 command = ["prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data"]
 subprocess.Popen(command, cwd=prometheus, stderr=subprocess.DEVNULL)
 wait_for("Prometheus to scrape three nodes", lambda: len(healthy_targets()) == 3)
-print("Prometheus scrapes every node: ok")
+check(json.loads(get("http://127.0.0.1:9090/api/v1/rules"))["data"]["groups"], "Prometheus has no alerting rules")
+print("Prometheus loads the rules and scrapes every node: ok")
 
 for node in nodes:
     node.stop(int(services[node.name]["stop_grace_period"].removesuffix("s")))

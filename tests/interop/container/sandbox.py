@@ -16,6 +16,8 @@ from pathlib import Path
 
 GATEWAY = "10.39.0.1"
 http = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+# The latest log file of each process, by name. A failure prints their last lines.
+logs = {}
 
 
 def run(*command, **options):
@@ -27,8 +29,8 @@ def run(*command, **options):
 
 def check(condition, message):
     if not condition:
-        for container in Container.latest.values():
-            print(f"-- {container.name}", *container.log.read_text().splitlines()[-10:], sep="\n", file=sys.stderr)
+        for name, log in logs.items():
+            print(f"-- {name}", *log.read_text().splitlines()[-10:], sep="\n", file=sys.stderr)
         sys.exit(f"FAILED: {message}")
 
 
@@ -88,14 +90,12 @@ class Sandbox:
 class Container:
     """A root directory and a new address. `mounts` lists (source, target, is_read_only)."""
 
-    latest = {}
-
     def __init__(self, sandbox, name, image, user, mounts, groups=""):
         number = next(sandbox.numbers)
         self.name, self.address, self.process = name, f"10.39.0.{number}", None
         self.log = sandbox.work / f"{name}-{number}.log"
         self.log.touch()
-        Container.latest[name] = self
+        logs[name] = self.log
 
         netns = f"ns{number}"
         self.in_network = ["/usr/bin/nsenter", f"--net=/run/netns/{netns}"]
@@ -134,3 +134,4 @@ class Container:
     def stop(self, grace_seconds):
         self.process.terminate()
         check(self.process.wait(grace_seconds) == 0, f"{self.name} exited with {self.process.returncode}")
+        check("the node has shut down" in self.log.read_text(), f"{self.name} exited without draining")

@@ -83,10 +83,36 @@ def check_all_options():
     check("2000000" in config and '"192.168.0.0/16"' in config, f"values are missing from:\n{config}")
     host = kube.read("service", "antiphon-dub-1")["metadata"]["annotations"]["external-dns.alpha.kubernetes.io/hostname"]
     check(env["ANTIPHON_LISTEN_ADVERTISE_PEER"] == f"{host}:7401", f"the pod does not advertise {host}")
-    labels = kube.read("servicemonitor", "antiphon-dub")["spec"]["selector"]["matchLabels"]
-    scraped = kube.read("services", "--selector", ",".join(map("=".join, labels.items())))["items"]
+    scraped = kube.select("services", kube.read("servicemonitor", "antiphon-dub")["spec"]["selector"])
     check([service["metadata"]["name"] for service in scraped] == ["antiphon-dub-peers"], "wrong scrape targets")
     print("optional objects: ok")
+
+
+def check_policies():
+    """Checks the objects that protect the pods. Only pod security is enforced in this test."""
+    command = ["kubectl", "run", "unrestricted", "--image=antiphon", "--dry-run=server"]
+    refusal = subprocess.run(command, capture_output=True, text=True).stderr
+    check("violates PodSecurity" in refusal, f"the namespace admits an unrestricted pod: {refusal}")
+
+    def selected(selector):
+        return sorted(item["metadata"]["name"] for item in kube.select("pods", selector))
+
+    budgets = [budget["spec"] for budget in kube.read("poddisruptionbudgets")["items"]]
+    check([budget["maxUnavailable"] for budget in budgets] == [1], "the sites do not share a budget of one pod")
+    everything = sorted(pod.name for pod in pods.values())
+    check(selected(budgets[0]["selector"]) == everything, "the disruption budget does not cover every pod")
+
+    policy = kube.read("networkpolicy", "antiphon-iad")["spec"]
+    check(selected(policy["podSelector"]) == ["antiphon-iad-0", "antiphon-iad-1"], "the policy selects the wrong pods")
+    sources = {port["port"]: rule.get("from") for rule in policy["ingress"] for port in rule["ports"]}
+    check(sources.keys() == {7400, 7401}, f"the policy opens the wrong ports: {sources}")
+    [peers] = sources[7401]
+    check(selected(peers["podSelector"]) == everything, "the policy blocks a peer")
+
+    check(not run("kubectl", "get", "servicemonitors", "--output=name"), "the ServiceMonitor is not optional")
+    commands = {(*pod.container["command"], *pod.container["args"]) for pod in pods.values()}
+    check(len(commands) == 1, f"the pods run different commands: {commands}")
+    print("pod security, disruption budget and network policy: ok")
 
 
 def install():
@@ -96,7 +122,6 @@ def install():
     release("install", "fra", "--set=cluster.bootstrapSite=fra", BACKUPS)
     release("install", "sha")
     release("install", "iad", "--set=replicas=2")
-    check(len(kube.read("poddisruptionbudgets")["items"]) == 1, "the sites do not share one disruption budget")
     start("iad-1", "iad-0", "sha-0", "fra-0")
     cli("user", "add", "ada", "--role", "admin")
     return re.search(r"antr_\S+", secret.stderr)[0]
@@ -140,7 +165,9 @@ def restore(recovery_key):
     pods.clear()
 
     kube.use_new_namespace("restored")
-    run("kubectl", "create", "secret", "generic", "antiphon-restore", f"--from-literal=ANTIPHON_RECOVERY_KEY={recovery_key}")
+    (work / "recovery-key.txt").write_text(f"{recovery_key}\n")
+    command = "kubectl create secret generic antiphon-restore --from-file ANTIPHON_RECOVERY_KEY=recovery-key.txt"
+    run(*command.split(), cwd=work)
     release("install", "fra", BACKUPS, "--set=restore.from={/var/backups/antiphon}")
     start("fra-0")
     secret = pods["fra-0"].exec("antiphon", "bootstrap-secret", *SITE_FLAGS, "--data", "/var/lib/antiphon/data")
@@ -162,6 +189,7 @@ recovery_key = install()
 members = ["fra-0", "sha-0", "iad-0", "iad-1"]
 cluster_id = healthy_cluster(*members)
 print("three releases form a healthy cluster: ok")
+check_policies()
 
 upgrade_sha()
 check(healthy_cluster(*members) == cluster_id, "the upgrade changed the cluster")

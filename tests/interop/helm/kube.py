@@ -7,14 +7,16 @@ import re
 import shutil
 import subprocess
 
-from sandbox import Container, check, run, wait_for
+from sandbox import Container, check, logs, run, wait_for
 
 
 def start_control_plane(work):
     """Starts etcd, the API server, and the controller that creates the pods of a StatefulSet."""
 
     def spawn(command):
-        with open(work / f"{command.split()[0]}.log", "w") as log:
+        name = command.split()[0]
+        logs[name] = work / f"{name}.log"
+        with logs[name].open("w") as log:
             subprocess.Popen(command.split(), cwd=work, stdout=log, stderr=log)
 
     os.environ.update(KUBECONFIG=str(work / "kubeconfig"), HOME=str(work), NO_PROXY="*")
@@ -37,6 +39,7 @@ def start_control_plane(work):
         "kube-controller-manager --kubeconfig kubeconfig --leader-elect=false --secure-port 0 "
         "--controllers statefulset-controller,serviceaccount-controller"
     )
+    wait_for("the controller manager", lambda: read("serviceaccount", "default"))
 
 
 def use_new_namespace(name):
@@ -44,10 +47,17 @@ def use_new_namespace(name):
     run("kubectl", "create", "namespace", name)
     run("kubectl", "label", "namespace", name, "pod-security.kubernetes.io/enforce=restricted")
     run("kubectl", "config", "set-context", "--current", "--namespace", name)
+    # The API server rejects pods until this account exists.
+    wait_for("the default service account", lambda: read("serviceaccount", "default"))
 
 
 def read(*what):
     return json.loads(run("kubectl", "get", *what, "--ignore-not-found", "--output", "json") or "null")
+
+
+def select(kind, selector):
+    labels = ",".join(map("=".join, selector["matchLabels"].items()))
+    return json.loads(run("kubectl", "get", kind, "--selector", labels, "--output", "json"))["items"]
 
 
 def secret_data(name):

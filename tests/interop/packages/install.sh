@@ -32,6 +32,16 @@ drop_in() {
     mkdir -p "$drop_ins" && cat >"$drop_ins/$1"
     systemctl daemon-reload
 }
+# Checks the files that both packages install under the prefix $1.
+check_files() {
+    cmp antiphon "$1/bin/antiphon" &&
+        cmp THIRD-PARTY-NOTICES.txt "$1/share/doc/antiphon/THIRD-PARTY-NOTICES.txt" &&
+        cmp antiphon-*.cdx.json "$1/share/doc/antiphon/sbom.cdx.json" &&
+        man --where antiphon antiphon-join >/dev/null &&
+        (source "$1/share/bash-completion/completions/antiphon" && complete -p antiphon >/dev/null) &&
+        grep --quiet '^#compdef antiphon' "$1"/share/zsh/*/_antiphon &&
+        grep --quiet '^complete -c antiphon' "$1/share/fish/vendor_completions.d/antiphon.fish"
+}
 
 systemctl start basic.target
 lintian --allow-root --fail-on error,warning "$deb"
@@ -43,9 +53,9 @@ has ActiveState inactive
 [ -z "$(ls -A "$data")" ]
 ! systemctl start antiphon 2>/dev/null || fail "the service started without a configuration"
 [ -z "$(systemd-analyze verify antiphon.service 2>&1)" ]
+# The threshold is in tenths, so a score above 2.0 fails.
 systemd-analyze security --offline=true --threshold=20 /usr/lib/systemd/system/antiphon.service | tail -n 1
-man --where antiphon-join >/dev/null
-bash -c 'source /usr/share/bash-completion/completions/antiphon && complete -p antiphon' >/dev/null
+check_files /usr
 antiphon config check --config "$examples/antiphon.toml" --site fra
 echo "ok: a fresh installation waits for init or join"
 
@@ -57,6 +67,8 @@ curl --silent --fail --output /dev/null http://127.0.0.1:7402/healthz
 await ready
 pid=$(property MainPID)
 [ "$(stat --format %U "/proc/$pid")" = antiphon ]
+has Type notify
+has WatchdogUSec 30s
 has LimitNOFILE 65536
 differs StatusText ''
 ANTIPHON_TOKEN=$(as_node antiphon token admin --data "$data")
@@ -132,5 +144,5 @@ systemctl stop joining
 systemctl start antiphon
 [ "$(readlink "/proc/$(property MainPID)/exe")" = /usr/local/bin/antiphon ]
 curl --silent --fail --output /dev/null http://127.0.0.1:7412/healthz
-man --where antiphon-join >/dev/null
+check_files /usr/local
 echo "ok: a node from the tarball joins a cluster and runs as a service"

@@ -5,7 +5,7 @@
 # Usage: run.sh ANTIPHON_BINARY
 #        run.sh --packages DIR      checks the packages in DIR instead
 #
-# Needs root and Debian or Ubuntu with systemd installed, though not necessarily running.
+# Needs root and Debian or Ubuntu with binutils and systemd installed. systemd does not have to be running.
 set -euo pipefail
 
 here=$(dirname "$(realpath "$0")")
@@ -29,6 +29,14 @@ else
 fi
 
 (cd "$packages" && sha256sum --check --quiet SHA256SUMS)
+diff <(awk '{ print $2 }' "$packages/SHA256SUMS" | sort) \
+    <(find "$packages" -type f ! -name SHA256SUMS -printf '%P\n' | sort)
+sections=$(readelf --section-headers --wide "$packages/antiphon")
+if grep --extended-regexp '\.symtab|\.debug_(info|line)' <<<"$sections"; then
+    echo "FAILED: the binary is not stripped" >&2 && exit 1
+fi
+echo "ok: every file has a checksum, and the binary is stripped"
+
 python3 -m venv "$work/venv"
 "$work/venv/bin/pip" install --quiet 'cyclonedx-python-lib[json-validation]==11.5.0'
 "$work/venv/bin/python" "$here/check_sbom.py" "$packages" "${unlisted[@]}"

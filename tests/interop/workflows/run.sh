@@ -21,8 +21,14 @@ python3 -m venv "$work/venv"
 "$work/venv/bin/check-jsonschema" --quiet --builtin-schema github-issue-forms .github/ISSUE_TEMPLATE/*.yml
 "$work/venv/bin/check-jsonschema" --quiet --builtin-schema github-actions .github/actions/*/action.yml
 
+fail() { echo "FAILED: $1" >&2 && exit 1; }
+grep --quiet 'run: \.ci/run$' .github/workflows/ci.yml || fail "ci.yml does not run .ci/run"
+grep --quiet 'run: \.ci/full ' .github/workflows/nightly.yml || fail "nightly.yml does not run .ci/full"
+grep --quiet -- '- cron: ' .github/workflows/nightly.yml || fail "nightly.yml has no schedule"
+grep --quiet 'run: cargo xtask dist$' .github/workflows/release.yml || fail "release.yml builds no packages"
+
 # The nightly workflow has one job for each part of `.ci/full`.
 diff <(sed -n 's/^parts=(\(.*\))$/\1/p' .ci/full | tr ' ' '\n' | sort) \
     <(sed -n 's/^ *part: \[\(.*\)\]$/\1/p' .github/workflows/nightly.yml | tr -d ' ' | tr , '\n' | sort) ||
-    { echo "nightly.yml and .ci/full list different parts" >&2 && exit 1; }
+    fail "nightly.yml and .ci/full list different parts"
 echo "workflows: ok"
