@@ -3,8 +3,10 @@
 //! The doc comments of subcommands and flags are the `--help` text and the source of the man pages.
 //! The description of each top-level command is in the command tree, in `cli`.
 
+pub(crate) mod assist;
 mod attachment;
 mod backup;
+pub(crate) mod bot;
 mod callback;
 mod channel;
 mod credentials;
@@ -12,13 +14,19 @@ mod customer;
 mod desk;
 mod hotline;
 mod incident;
+pub(crate) mod knowledge;
+pub(crate) mod search;
+pub(crate) mod survey;
+pub(crate) mod ticket;
 mod wallboard;
 mod webhook;
 mod widget;
 
+pub use self::assist::AssistArgs;
 pub use self::attachment::AttachmentArgs;
 pub(crate) use self::attachment::{AttachmentCommand, AttachmentSettingsArgs};
 pub use self::backup::{BackupConfigureArgs, ClusterBackupCommand, S3Args};
+pub use self::bot::BotArgs;
 pub use self::callback::CallbackArgs;
 pub(crate) use self::callback::{CallbackCommand, CallbackRequestArgs, CallbackSettingsArgs};
 pub(crate) use self::channel::{
@@ -41,6 +49,10 @@ pub(crate) use self::incident::{
     IncidentCommand, IncidentDetailsArgs, IncidentKindArg, IncidentReadArgs, IncidentWriteArgs,
     PlaybookCommand, PlaybookSetArgs, SeverityArg,
 };
+pub use self::knowledge::KnowledgeArgs;
+pub use self::search::SearchArgs;
+pub use self::survey::SurveyArgs;
+pub use self::ticket::TicketArgs;
 pub use self::wallboard::WallboardArgs;
 pub(crate) use self::wallboard::{ThresholdsArgs, WallboardCommand};
 pub use self::webhook::{EventArgs, WebhookArgs};

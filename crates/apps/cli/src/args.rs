@@ -20,9 +20,10 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use cli_core::args::{ConnectionArgs, parse_duration};
 use cli_kit::OutputFormat;
 use cli_services::args::{
-    ApiKeyArgs, AttachmentArgs, CallbackArgs, CannedReplyArgs, ChannelArgs, CustomerArgs,
-    DeliveryCommand, EventArgs, HotlineArgs, IncidentArgs, PlaybookArgs, SecretArgs, TagArgs,
-    TeamChatArgs, UserArgs, WallboardArgs, WebhookArgs, WidgetArgs,
+    ApiKeyArgs, AssistArgs, AttachmentArgs, BotArgs, CallbackArgs, CannedReplyArgs, ChannelArgs,
+    CustomerArgs, DeliveryCommand, EventArgs, HotlineArgs, IncidentArgs, KnowledgeArgs,
+    PlaybookArgs, SearchArgs, SecretArgs, SurveyArgs, TagArgs, TeamChatArgs, TicketArgs, UserArgs,
+    WallboardArgs, WebhookArgs, WidgetArgs,
 };
 use cli_services::audit::AuditArgs;
 
@@ -145,6 +146,18 @@ pub enum Command {
     Conversation(ConversationArgs),
     /// Manage customer profiles, and export or erase a customer's data.
     Customer(CustomerArgs),
+    /// Create, find and work on tickets, and set how they are dispatched.
+    Ticket(TicketArgs),
+    /// Write, publish, search, import and evaluate knowledge base articles.
+    Knowledge(KnowledgeArgs),
+    /// Configure the bot that answers first on a channel account.
+    Bot(BotArgs),
+    /// Configure language models, and use them to suggest, summarize and translate.
+    Assist(AssistArgs),
+    /// Configure satisfaction surveys and read their answers.
+    Survey(SurveyArgs),
+    /// Search the text of conversations.
+    Search(SearchArgs),
     /// Manage the prepared texts that agents insert into replies.
     CannedReply(CannedReplyArgs),
     /// Upload and download the files of conversations, and set their limits.
@@ -613,7 +626,8 @@ mod tests {
         let expected = "dev init serve join token bootstrap-secret backup upgrade key recover \
          login logout whoami context user \
          api-key secret status verify preflight routing intents wallboard queue agent shift \
-         conversation customer canned-reply attachment team-chat site node spool layout drill incident playbook cell replay widget channel hotline callback webhook event config \
+         conversation customer ticket knowledge bot assist survey search \
+         canned-reply attachment team-chat site node spool layout drill incident playbook cell replay widget channel hotline callback webhook event config \
          log whatif report audit support-bundle completion man version";
         assert_eq!(names.join(" "), expected);
     }

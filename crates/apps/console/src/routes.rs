@@ -13,13 +13,17 @@ use crate::Console;
 use crate::files::not_found;
 
 /// The screens of the staff console. The page itself interprets the rest of the path.
-const SCREENS: [&str; 10] = [
+const SCREENS: [&str; 14] = [
     "sign-in",
     "setup",
     "desk",
     "team",
     "conversations",
     "customers",
+    "tickets",
+    "knowledge",
+    "surveys",
+    "search",
     "wallboard",
     "incidents",
     "cluster",
@@ -41,6 +45,7 @@ pub fn add_routes(router: Router, console: &Arc<Console>) -> Router {
         .route("/favicon.ico", serve(favicon))
         .route("/resume", serve(resume_page))
         .route("/status", serve(status_page))
+        .route("/survey", serve(survey_page))
         .route("/widget", serve(widget_page))
         .route("/widget.js", serve(widget_loader));
     for screen in SCREENS {
@@ -73,6 +78,10 @@ fn staff_page(console: &Console, request: &Request) -> Response {
 
 fn resume_page(console: &Console, request: &Request) -> Response {
     page(console, "resume.html", None, request)
+}
+
+fn survey_page(console: &Console, request: &Request) -> Response {
+    page(console, "survey.html", None, request)
 }
 
 fn status_page(console: &Console, request: &Request) -> Response {

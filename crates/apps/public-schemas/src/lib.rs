@@ -24,5 +24,11 @@ pub static SCHEMAS: &[&Schema] = &[
     &channel_simulator::v1::SCHEMA,
     &hotline::v1::SCHEMA,
     &callbacks::v1::SCHEMA,
+    &tickets::v1::SCHEMA,
+    &knowledge::v1::SCHEMA,
+    &bots::v1::SCHEMA,
+    &assist::v1::SCHEMA,
+    &surveys::v1::SCHEMA,
+    &search::v1::SCHEMA,
     &web_console::v1::SCHEMA,
 ];

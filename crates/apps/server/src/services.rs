@@ -67,6 +67,12 @@ pub(crate) async fn start(
     callbacks::register(context, &mut registry);
     let sip = context.config.borrow().listen.sip();
     hotline::register(context, &mut registry, sip.map_err(io::Error::other)?)?;
+    tickets::register(context, &mut registry, staff.clone());
+    knowledge::register(context, &mut registry, staff.clone());
+    bots::register(context, &mut registry);
+    assist::register(context, &mut registry);
+    surveys::register(context, &mut registry, staff.clone());
+    search::register(context, &mut registry);
     incidents::register(context, &mut registry, staff);
     Ok(Services {
         methods: registry.methods,

@@ -3,6 +3,8 @@
 //! Request validation, the routing configuration and the classifier share these rules, so that a
 //! value is normalized in the same way wherever it enters the system.
 
+use std::sync::LazyLock;
+
 use caseless::Caseless as _;
 use unicode_normalization::UnicodeNormalization as _;
 use unicode_normalization::char::is_combining_mark;
@@ -10,6 +12,22 @@ use unicode_normalization::char::is_combining_mark;
 const DOTLESS_I: char = '\u{131}';
 const COMBINING_ACUTE: char = '\u{301}';
 const COMBINING_DOT_ABOVE: char = '\u{307}';
+
+/// Sorted pairs of a traditional Chinese character and its simplified form.
+static SIMPLIFIED: LazyLock<Vec<(char, char)>> = LazyLock::new(|| {
+    let table = include_str!("simplified.txt").lines();
+    let pairs = table
+        .filter(|line| !line.starts_with('#'))
+        .flat_map(str::split_whitespace);
+    let mut pairs: Vec<(char, char)> = pairs
+        .filter_map(|pair| {
+            let mut chars = pair.chars();
+            Some((chars.next()?, chars.next()?))
+        })
+        .collect();
+    pairs.sort_unstable();
+    pairs
+});
 
 /// Returns true for the characters with the Unicode property `Default_Ignorable_Code_Point`, such
 /// as zero-width spaces, direction marks, variation selectors and Hangul fillers.
@@ -94,6 +112,15 @@ fn plain_punctuation(character: char) -> char {
         '\u{2bc}' | '\u{5f3}' | '\u{2018}' | '\u{2019}' | '\u{201b}' => '\'',
         _ => character,
     }
+}
+
+/// Returns the simplified form of a traditional Chinese character, and any other character as it is.
+pub fn simplified(letter: char) -> char {
+    if letter < '\u{3400}' {
+        return letter;
+    }
+    let found = SIMPLIFIED.binary_search_by_key(&letter, |(traditional, _)| *traditional);
+    found.map_or(letter, |at| SIMPLIFIED[at].1)
 }
 
 /// Returns the normal form of a tag, such as a topic: [folded](fold), with no whitespace at either

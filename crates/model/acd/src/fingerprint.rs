@@ -72,7 +72,8 @@ pub(crate) fn hash_open(open: &Open) -> u64 {
         .optional_text(open.queue.as_ref().map(|queue| queue.as_str()))
         .optional_text(open.language.as_ref().map(|language| language.as_str()))
         .number(open.boost_ms)
-        .number(u64::from(open.bot_first))
+        // This takes the place of `bot_first`, which depends on settings and can differ in a retry.
+        .number(0)
         .number(open.topics.len() as u64);
     for topic in &open.topics {
         fingerprint = fingerprint.text(topic);

@@ -4,30 +4,12 @@
 //! between traditional and simplified Chinese characters. `rules` and `intents` operate on the
 //! result.
 
-use std::sync::LazyLock;
-
 use unicode_normalization::char::is_combining_mark;
-use unicode_text::{fold, is_ignorable};
+use unicode_text::{fold, is_ignorable, simplified};
 
 /// Maximum number of characters considered. The topic of a longer first message is clear by this
 /// point.
 const CHARS_MAX: usize = 2_000;
-
-/// Sorted pairs of a traditional Chinese character and its simplified form.
-static SIMPLIFIED: LazyLock<Vec<(char, char)>> = LazyLock::new(|| {
-    let table = include_str!("simplified.txt").lines();
-    let pairs = table
-        .filter(|line| !line.starts_with('#'))
-        .flat_map(str::split_whitespace);
-    let mut pairs: Vec<(char, char)> = pairs
-        .filter_map(|pair| {
-            let mut chars = pair.chars();
-            Some((chars.next()?, chars.next()?))
-        })
-        .collect();
-    pairs.sort_unstable();
-    pairs
-});
 
 /// A normalized message, ready for matching and truncated to 2,000 characters.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,14 +62,6 @@ fn is_abbreviation_sign(letter: char) -> bool {
         letter,
         '₨' | '℀' | '℁' | '℅' | '℆' | '№' | '℠' | '℡' | '™' | '℻' | '\u{1f16a}'..='\u{1f16c}'
     )
-}
-
-fn simplified(letter: char) -> char {
-    if letter < '\u{3400}' {
-        return letter;
-    }
-    let found = SIMPLIFIED.binary_search_by_key(&letter, |(traditional, _)| *traditional);
-    found.map_or(letter, |at| SIMPLIFIED[at].1)
 }
 
 /// Returns true for zero-width, formatting and control characters, which would otherwise prevent a

@@ -13,6 +13,8 @@ pub const NO_VERSION: MachineVersion = MachineVersion(0);
 pub const FIRST_VERSION: MachineVersion = MachineVersion(1);
 /// The version from which the control group records the version that the cluster uses.
 pub const FINALIZING_VERSION: MachineVersion = MachineVersion(2);
+/// The version from which conversations can start with a bot, which may also reply while they wait.
+pub const BOTS_VERSION: MachineVersion = MachineVersion(2);
 /// The newest version that this binary supports.
 pub const NEWEST_VERSION: MachineVersion = FINALIZING_VERSION;
 

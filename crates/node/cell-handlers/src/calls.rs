@@ -202,7 +202,7 @@ impl LeaderHandler {
             ControlFlow::Break(opened) => return Ok(opened),
             ControlFlow::Continue(cleared_by_cell) => cleared_by_cell,
         };
-        let time_zone = request.time_zone.clone();
+        let (time_zone, skip_bot) = (request.time_zone.clone(), request.skip_bot);
         let mut open = Open {
             cleared_by_cell,
             ..convert::open(request, &call.site)?
@@ -216,6 +216,7 @@ impl LeaderHandler {
             to.cell = Some(self.home_cell(&to.agent)).filter(|home| *home != self.cell);
         }
         self.add_profile_attributes(&mut open, call.principal.as_deref());
+        open.bot_first = !skip_bot && self.starts_with_bot(&open);
         let is_admitted = self.handle.allows_open(&open) && self.serves_customer(&open);
         if is_admitted {
             open.intake_matches = self.classify(&open).await;

@@ -19,8 +19,8 @@ mod supervisor;
 
 pub(crate) use agents::agent_stats_rows;
 pub use commands::{
-    AgentIdentity, action, agent_name, close, end, keep_waiting, log_in, normalize_attributes,
-    open, post_notice, rate, send,
+    AgentIdentity, action, agent_name, bot_action, close, end, keep_waiting, log_in,
+    normalize_attributes, open, post_notice, rate, send,
 };
 pub(crate) use customer_view::{customer_author, customer_item, customer_summary};
 pub(crate) use explain::{explain_agent, explain_conversation};

@@ -8,6 +8,7 @@
 mod actions;
 mod agent_session;
 mod archive;
+mod bots;
 mod calls;
 mod classify;
 mod config_cache;
@@ -75,6 +76,7 @@ pub use stats_source::{LocalStats, StatsSource};
 pub static HANDLERS: LazyLock<Handlers<LeaderHandler>> = LazyLock::new(|| {
     Handlers::new(&[
         archive::declare,
+        bots::declare,
         calls::declare,
         calls::declare_supervisor_actions,
         cross_cell::declare,
@@ -101,6 +103,7 @@ pub struct LeaderHandler {
     classifier: Arc<ConfigCache<SharedClassifier>>,
     hook: Option<Arc<dyn IntakeHook>>,
     audit: Option<AuditLogSlot>,
+    control_records: Option<bots::ControlRecords>,
     /// The clock used to evaluate opening hours.
     calendar: Arc<dyn WallClock>,
     /// The transaction of the call that is being handled.
@@ -117,6 +120,7 @@ impl LeaderHandler {
             handle,
             peers: None,
             audit: None,
+            control_records: None,
             positions: Arc::default(),
             hours: Arc::default(),
             classifier: Arc::default(),

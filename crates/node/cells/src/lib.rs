@@ -409,7 +409,9 @@ impl CellHost {
         let deps = &self.shared.deps;
         let shard_map = Arc::new(ControlShardMap::new(deps.control.clone()));
         let hook = deps.hook.clone().map(|hook| hook as Arc<dyn IntakeHook>);
+        let control = deps.control.clone();
         cell_handlers::LeaderHandler::new(id, cell)
+            .with_control_records(Arc::new(move || control.records()))
             .with_peers(shard_map, Arc::new(deps.forwarder.clone()))
             .with_calendar(Arc::new(deps.calendar.clone()))
             .with_routing_hook(hook)

@@ -8,6 +8,7 @@
 //! - [`config_diff`] parses and compares routing configurations.
 //! - [`metrics`] counts, times and traces each RPC.
 
+pub mod bot_records;
 pub mod config_diff;
 pub mod customer_access;
 pub mod customer_records;

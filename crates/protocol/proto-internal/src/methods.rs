@@ -88,6 +88,8 @@ macro_rules! methods {
 methods! { "Cell";
     /// Performs an agent action. `hello` logs the agent in.
     AgentAction(AgentActionRequest) -> AgentActionResponse;
+    /// Performs an action of the bot in a conversation.
+    BotAction(BotActionRequest) -> BotActionResponse;
     /// Reserves one of the cell's agents for a conversation in another cell.
     ReserveAgent(store::ReserveAgent) -> store::ReserveReply;
     /// Releases another cell's reservation of one of the cell's agents.

@@ -22,9 +22,10 @@ use crate::store::ApiKey;
 use crate::{Auth, jwt, tokens, users, v1};
 
 /// The scopes that an API key can have.
-pub const SCOPES: [&str; 16] = [
+pub const SCOPES: [&str; 22] = [
     "agents:write",
     "audit:read",
+    "bots:write",
     "channels:read",
     "channels:write",
     "cluster:read",
@@ -35,8 +36,13 @@ pub const SCOPES: [&str; 16] = [
     "events:read",
     "incidents:read",
     "incidents:write",
+    "knowledge:read",
+    "knowledge:write",
     "supervisor:read",
     "supervisor:write",
+    "surveys:read",
+    "tickets:read",
+    "tickets:write",
     "webhooks:read",
     "webhooks:write",
 ];

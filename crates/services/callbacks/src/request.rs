@@ -184,7 +184,7 @@ impl Attempt<'_> {
             ..OpenRequest::default()
         });
         let mut open = CustomerAccess::of(Some(self.caller))?.bind_open(open)?;
-        open.asynchronous = true;
+        (open.asynchronous, open.skip_bot) = (true, true);
         validate::open(&open)?;
         let account = find_account(context, &open.account)?;
         let admits_anonymous = context.cluster.routing_config().is_some_and(|config| {

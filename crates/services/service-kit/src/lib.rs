@@ -40,8 +40,11 @@ pub use api::{ApiClient, Dispatcher};
 pub use directory::{ClusterNode, ClusterView, StaffDirectory, StaffUser, agent_profile};
 pub use entity::{Entity, Page, Snapshot, Stored};
 pub use links::{
-    Address, ChannelInfo, Channels, CustomerProfile, Customers, DataSubject, Files, Incidents,
-    Link, Links, PersonalData, StoredFile, StoredFiles, VisitorTokens,
+    Address, ArticleMatch, ArticleQuery, ChannelInfo, Channels, ChatMessage, ChatReply,
+    ChatRequest, ChatRole, Crm, CrmOrder, CustomerProfile, Customers, DataSubject, Embeddings,
+    Files, Incidents, KeptFiles, Knowledge, Link, Links, Models, NewTicket, PersonalData, Search,
+    SearchDocument, SearchHit, SearchQuery, SearchSource, StoredFile, StoredFiles, TicketOrigin,
+    Tickets, VisitorTokens,
 };
 pub use pause::OutboundPause;
 pub use peers::{PEER_PAYLOAD_BYTES_MAX, PeerHandler, PeerHandlers, Peers};

@@ -6,6 +6,16 @@ use bytes::Bytes;
 use proto_api::v1::{Attachment, Refusal};
 use requests::errors::not_leader;
 
+mod knowledge;
+mod models;
+mod search;
+mod tickets;
+
+pub use knowledge::{ArticleMatch, ArticleQuery, Knowledge};
+pub use models::{ChatMessage, ChatReply, ChatRequest, ChatRole, Embeddings, Models};
+pub use search::{Search, SearchDocument, SearchHit, SearchQuery, SearchSource};
+pub use tickets::{NewTicket, TicketOrigin, Tickets};
+
 /// The services that other services can use. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Links {
@@ -21,6 +31,20 @@ pub struct Links {
     pub incidents: Link<dyn Incidents>,
     /// Provided by `auth`.
     pub visitor_tokens: Link<dyn VisitorTokens>,
+    /// Provided by `attachments`.
+    pub kept_files: Link<dyn KeptFiles>,
+    /// Provided by `customers`.
+    pub crm: Link<dyn Crm>,
+    /// Provided by `knowledge`.
+    pub knowledge: Link<dyn Knowledge>,
+    /// Provided by `tickets`.
+    pub tickets: Link<dyn Tickets>,
+    /// Provided by `assist`.
+    pub models: Link<dyn Models>,
+    /// Provided by `search`.
+    pub search: Link<dyn Search>,
+    /// Every service whose records `search` indexes.
+    pub search_sources: Arc<parking_lot::Mutex<Vec<Weak<dyn SearchSource>>>>,
     /// Every service that stores something about customers, apart from `customers` itself.
     pub personal_data: Arc<parking_lot::Mutex<Vec<Weak<dyn PersonalData>>>>,
 }
@@ -88,6 +112,36 @@ pub trait Files: Send + Sync {
 
     /// Returns a signed absolute URL of a file, which works for `ttl_ms`.
     fn url(&self, owner: &Address, id: &str, ttl_ms: u64) -> Result<String, Refusal>;
+}
+
+/// Stores the files that outlive a conversation: those of tickets, and the images of articles.
+#[async_trait::async_trait]
+pub trait KeptFiles: Send + Sync {
+    /// Keeps an owner's file until at least `until_wall_ms`, and describes it. This is idempotent.
+    ///
+    /// # Errors
+    /// Returns `NOT_FOUND` if the owner has no such file.
+    async fn keep(
+        &self,
+        owner: &Address,
+        id: &str,
+        until_wall_ms: u64,
+    ) -> Result<Attachment, Refusal>;
+
+    /// Stores an image that belongs to no customer, until it is deleted. This is idempotent.
+    ///
+    /// # Errors
+    /// Returns `MESSAGE_TOO_LARGE`, or `NOT_ALLOWED` for anything but a raster image.
+    async fn put_image(&self, name: &str, bytes: Bytes) -> Result<Attachment, Refusal>;
+
+    /// Returns an image from [`Self::put_image`].
+    ///
+    /// # Errors
+    /// Returns `NOT_FOUND` if there is none with this ID.
+    async fn get_image(&self, id: &str) -> Result<(Attachment, Bytes), Refusal>;
+
+    /// Deletes an image from [`Self::put_image`], if it exists.
+    async fn delete_image(&self, id: &str) -> Result<(), Refusal>;
 }
 
 /// A file whose record is in a cell, and whose bytes are not.
@@ -174,6 +228,30 @@ pub trait Customers: Send + Sync {
     async fn link(&self, _identities: &[Address]) -> Result<(), Refusal> {
         Err(requests::errors::internal("identities cannot be linked"))
     }
+}
+
+/// An order as the company's CRM describes it. All values are text.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct CrmOrder {
+    /// The order number.
+    pub id: String,
+    /// What was ordered.
+    pub title: String,
+    /// Its status.
+    pub status: String,
+    /// Its date.
+    pub date: String,
+}
+
+/// Asks the company's CRM about a customer.
+#[async_trait::async_trait]
+pub trait Crm: Send + Sync {
+    /// Returns the orders of the customer who has this identity, or `None` if the identity has no
+    /// profile that the CRM knows or no CRM serves it.
+    ///
+    /// # Errors
+    /// Returns `NODE_UNREACHABLE` if the CRM gives no valid response in time.
+    async fn orders(&self, identity: &Address) -> Result<Option<Vec<CrmOrder>>, Refusal>;
 }
 
 /// What the open incidents ask of other services. The answers come from the local replica.

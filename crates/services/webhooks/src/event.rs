@@ -17,6 +17,11 @@ pub(crate) const ITEM_EVENTS: [&str; 3] = [MESSAGE_CREATED, MESSAGE_UNREAD, NOTI
 /// The types that a filter can select.
 const TYPES: &[&str] = &[
     "agent.status_changed",
+    "article.published",
+    "article.submitted",
+    "article.unpublished",
+    "bot.handed_off",
+    "bot.resolved",
     "callback.requested",
     "channel.down",
     "channel.up",
@@ -29,6 +34,8 @@ const TYPES: &[&str] = &[
     "conversation.rated",
     "conversation.tagged",
     "conversation.transferred",
+    "compensation.decided",
+    "compensation.requested",
     "customer.erased",
     "customer.merged",
     "incident.opened",
@@ -39,6 +46,15 @@ const TYPES: &[&str] = &[
     "message.failed",
     MESSAGE_UNREAD,
     NOTICE_CREATED,
+    "problem.reported",
+    "survey.answered",
+    "ticket.commented",
+    "ticket.created",
+    "ticket.escalated",
+    "ticket.resolved",
+    "ticket.sla_breached",
+    "ticket.sla_warning",
+    "ticket.updated",
 ];
 const FILTERS_MAX: usize = 32;
 

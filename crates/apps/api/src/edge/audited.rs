@@ -25,11 +25,15 @@ const RECORDED_READS: &[&str] = &[
     "/antiphon.api.v1.SupervisorService/SearchArchive",
     "/antiphon.customers.v1.CustomerService/ExportCustomer",
     "/antiphon.customers.v1.CustomerService/GetCustomerTranscript",
+    "/antiphon.search.v1.SearchService/SearchTranscripts",
 ];
 /// The request fields that name who acts. The server sets them.
 const ACTOR_FIELDS: &[&str] = &["requested_by", "supervisor"];
 /// The fields that identify an object. The first one that is set is the entry's target.
 const TARGET_FIELDS: &[&str] = &[
+    "ticket_id",
+    "article_id",
+    "survey_id",
     "conversation_id",
     "customer_id",
     "merged_customer_id",

@@ -13,7 +13,11 @@ mod model;
 mod routing;
 mod sample;
 mod seed;
+mod seed_bots;
 mod seed_channels;
+mod seed_knowledge;
+mod seed_surveys;
+mod seed_tickets;
 
 use std::time::Duration;
 

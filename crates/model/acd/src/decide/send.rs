@@ -18,6 +18,7 @@ use crate::refusal::Refusal;
 use crate::reply::{CommandResult, Sent};
 use crate::transcript::{Author, HoldReason, ItemKind, Message};
 use types::ids::Body;
+use types::version::BOTS_VERSION;
 
 pub(super) fn send(batch: &mut EventBatch<'_>, send: &Send) -> Result<CommandResult, Refusal> {
     let state = batch.state;
@@ -33,8 +34,10 @@ pub(super) fn send(batch: &mut EventBatch<'_>, send: &Send) -> Result<CommandRes
             conversation: conversation.id,
         });
     }
-    check_ownership(state, conversation, &send.author)?;
-    check_may_write(conversation, &send.author)?;
+    if state.meta.version < BOTS_VERSION || !is_bot_reply_in_queue(conversation, &send.author) {
+        check_ownership(state, conversation, &send.author)?;
+        check_may_write(conversation, &send.author)?;
+    }
     check_body(&send.body)?;
     if let Actor::Agent { agent, .. } = &send.author {
         clear_missed_offers(batch, agent);
@@ -77,6 +80,13 @@ pub(crate) fn find_sent_message(
         at,
         wall_ms,
     }))
+}
+
+/// Returns true if a bot replies to a waiting customer and has seen the conversation's last change
+/// of ownership, such as its own handoff.
+fn is_bot_reply_in_queue(conversation: &Conversation, actor: &Actor) -> bool {
+    matches!(conversation.phase, Phase::Queued(_) | Phase::Offered(_))
+        && matches!(actor, Actor::Bot { owner_epoch } if *owner_epoch == conversation.owner_epoch)
 }
 
 fn check_may_write(conversation: &Conversation, actor: &Actor) -> Result<(), Refusal> {

@@ -6,9 +6,9 @@
 use std::str::FromStr;
 
 use acd::command::{
-    Accept, Actor, AgentStatus, AgentTarget, ClientInstance, Close, Command, Decline, KeepWaiting,
-    LogIn, LogOut, Note, OfferRef, Open, OwnerAction, PostNotice, Rate, Send, SetStatus, Transfer,
-    TransferTarget,
+    Accept, Actor, AgentStatus, AgentTarget, ClientInstance, Close, Command, Decline, HandOff,
+    KeepWaiting, LogIn, LogOut, Note, OfferRef, Open, OwnerAction, PostNotice, Rate, Send,
+    SetStatus, Transfer, TransferTarget,
 };
 use proto_api::v1::agent_session_request::Request;
 use proto_api::v1::{
@@ -16,6 +16,7 @@ use proto_api::v1::{
     PostNoticeRequest, RateRequest, Refusal, SendRequest, TransferConversationRequest,
     transfer_conversation_request,
 };
+use proto_internal::raft::v1::{BotActionRequest, bot_action_request};
 use requests::errors::field_invalid;
 use requests::validate;
 use types::ids::{
@@ -52,6 +53,45 @@ pub fn agent_name(text: &str) -> Result<AgentId, Refusal> {
 fn instance(device_id: &str, counter: u64) -> Result<Option<ClientInstance>, Refusal> {
     let device: Option<DeviceId> = parse_optional("device_id", device_id)?;
     Ok(device.map(|device| ClientInstance { device, counter }))
+}
+
+/// Converts an action of a bot.
+pub fn bot_action(request: &BotActionRequest) -> Result<Command, Refusal> {
+    use bot_action_request::Action;
+    let conversation = validate::conversation(&request.conversation_id)?;
+    let request_id = validate::parse_request_id(&request.request_id)?;
+    let owner_epoch = OwnerEpoch(request.owner_epoch);
+    let author = Actor::Bot { owner_epoch };
+    let body = |text: &str| validate::text(text).map(|()| Body::plaintext(text));
+    Ok(match &request.action {
+        Some(Action::Reply(text)) => Command::Send(Send {
+            conversation,
+            request_id,
+            author,
+            body: body(text)?,
+            sent_ms: 0,
+            instance: None,
+        }),
+        Some(Action::Note(text)) => Command::Note(Note {
+            conversation,
+            request_id,
+            author,
+            body: body(text)?,
+        }),
+        Some(Action::HandOff(_)) => Command::HandOff(HandOff {
+            conversation,
+            request_id,
+            owner_epoch,
+        }),
+        Some(Action::Close(reason)) => Command::Close(Close {
+            conversation,
+            request_id,
+            by: author,
+            reason: reason.clone(),
+            wrap_up: false,
+        }),
+        None => return Err(field_invalid("action", "is required")),
+    })
 }
 
 fn message_body(text: &str, attachments: &[proto_api::v1::Attachment]) -> Body {

@@ -179,6 +179,32 @@ fn bot_replies_are_refused_after_hand_off() {
 }
 
 #[test]
+fn bot_answers_a_waiting_customer_only_with_the_new_epoch_and_until_an_agent_accepts() {
+    let mut acd = TestAcd::new();
+    let raise = Command::RaiseVersion(types::version::BOTS_VERSION);
+    acd.submit(raise).unwrap();
+    let mut open = acd.open_command("zoe");
+    open.bot_first = true;
+    let id = acd.opened(open).conversation;
+    let bot = |acd: &TestAcd| Actor::Bot {
+        owner_epoch: acd.epoch(id),
+    };
+    let before_hand_off = bot(&acd);
+    let hand_off = HandOff {
+        conversation: id,
+        request_id: rid("h"),
+        owner_epoch: acd.epoch(id),
+    };
+    acd.submit(Command::HandOff(hand_off)).unwrap();
+    assert!(acd.try_send(id, before_hand_off, "too late").is_err());
+    acd.try_send(id, bot(&acd), "while you wait").unwrap();
+    acd.log_in("ana");
+    acd.accept(id);
+    assert!(acd.try_send(id, bot(&acd), "after the agent").is_err());
+    assert_eq!(acd.texts(id), ["hello", "while you wait"]);
+}
+
+#[test]
 fn time_with_bot_does_not_count_as_waiting() {
     let mut acd = TestAcd::new();
     let mut open = acd.open_command("zoe");

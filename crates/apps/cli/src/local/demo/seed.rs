@@ -10,7 +10,9 @@ use anyhow::Context as _;
 use client::Client;
 use futures::future::join4;
 
-use super::{VISITOR_ACCOUNT, routing, seed_channels};
+use super::{
+    VISITOR_ACCOUNT, routing, seed_bots, seed_channels, seed_knowledge, seed_surveys, seed_tickets,
+};
 
 const COMPANY: &str = "Meridian Travel";
 /// The color of the company on the demo page.
@@ -130,7 +132,18 @@ pub async fn prepare(admin: &Client, backup_dir: &Path) -> Vec<anyhow::Error> {
         seed_channels::store(admin),
     )
     .await;
+    let (articles, tickets, bot, surveys) = join4(
+        seed_knowledge::store(admin),
+        seed_tickets::store(admin),
+        seed_bots::store(admin),
+        seed_surveys::store(admin),
+    )
+    .await;
     let results = [
+        articles.context("cannot store the sample articles"),
+        tickets.context("cannot store the sample tickets"),
+        bot.context("cannot set up the sample bot"),
+        surveys.context("cannot set up the sample surveys"),
         replies.context("cannot store the sample canned replies"),
         tags.context("cannot store the sample tags"),
         messages.context("cannot post the sample team messages"),

@@ -1,0 +1,5 @@
+//! Arguments of `antiphon bot`.
+
+/// Arguments of `antiphon bot`.
+#[derive(Debug, clap::Args)]
+pub struct BotArgs {}

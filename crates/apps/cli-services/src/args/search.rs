@@ -1,0 +1,5 @@
+//! Arguments of `antiphon search`.
+
+/// Arguments of `antiphon search`.
+#[derive(Debug, clap::Args)]
+pub struct SearchArgs {}

@@ -1,0 +1,5 @@
+//! Arguments of `antiphon survey`.
+
+/// Arguments of `antiphon survey`.
+#[derive(Debug, clap::Args)]
+pub struct SurveyArgs {}

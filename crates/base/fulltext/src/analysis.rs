@@ -1,0 +1,102 @@
+//! Splits text into the terms that an index stores.
+//!
+//! The language of a query is rarely known, so each word has both its English and its German stem.
+//! Chinese has no spaces, and is split into characters and pairs of adjacent characters.
+
+use frostem::{Algorithm, Stemmer};
+use unicode_text::{fold, simplified};
+
+/// Longer words are truncated, because they are identifiers or noise.
+const WORD_CHARS_MAX: usize = 40;
+
+/// One unit of a text. Two words match if they share a term.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Word {
+    /// The English stem, or one or two Chinese characters in their simplified form.
+    pub term: String,
+    /// The German stem, if it differs from `term`.
+    pub alternative: Option<String>,
+}
+
+impl Word {
+    /// Returns the one or two terms.
+    pub fn terms(&self) -> impl Iterator<Item = &str> {
+        std::iter::once(self.term.as_str()).chain(self.alternative.as_deref())
+    }
+}
+
+/// Returns true for Chinese characters, kana and Hangul.
+fn is_unspaced(character: char) -> bool {
+    matches!(character, '\u{3040}'..='\u{9fff}' | '\u{ac00}'..='\u{d7af}' | '\u{20000}'..='\u{3ffff}')
+}
+
+/// Splits `text` into words, in their order. Case, character width and the difference between
+/// Simplified and Traditional Chinese are removed.
+pub fn words(text: &str) -> Vec<Word> {
+    let folded = match text.is_ascii() {
+        true => text.to_ascii_lowercase(),
+        false => fold(text.chars()).map(simplified).collect(),
+    };
+    let (english, german) = (
+        Stemmer::new(Algorithm::English),
+        Stemmer::new(Algorithm::German),
+    );
+    let unstemmed = |term| Word {
+        term,
+        alternative: None,
+    };
+    let (mut words, mut word, mut previous) = (Vec::new(), String::new(), None);
+    for character in folded.chars().chain([' ']) {
+        if character.is_alphanumeric() && !is_unspaced(character) {
+            if word.chars().count() < WORD_CHARS_MAX {
+                word.push(character);
+            }
+            previous = None;
+            continue;
+        }
+        if !word.is_empty() {
+            let term = english.stem(&word).into_owned();
+            let alternative = Some(german.stem(&word).into_owned()).filter(|stem| *stem != term);
+            words.push(Word { term, alternative });
+            word.clear();
+        }
+        let current = Some(character).filter(|it| is_unspaced(*it) && it.is_alphanumeric());
+        if let Some((first, second)) = previous.zip(current) {
+            words.push(unstemmed(String::from_iter([first, second])));
+        }
+        words.extend(current.map(String::from).map(unstemmed));
+        previous = current;
+    }
+    words
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn is_match(left: &str, right: &str) -> bool {
+        let (left, right) = (words(left), words(right));
+        let shares = |(a, b): (&Word, &Word)| a.terms().any(|term| b.terms().any(|it| it == term));
+        left.len() == right.len() && left.iter().zip(&right).all(shares)
+    }
+
+    #[test]
+    fn inflections_and_scripts_find_each_other() {
+        for (left, right) in [
+            ("Refunded bookings", "refund booking"),
+            ("Flüge", "Flug"),
+            ("Rechnungen", "RECHNUNG"),
+            ("行李遺失", "行李遗失"),
+            ("ＡＢ１２退款", "ab12 退款"),
+        ] {
+            assert!(is_match(left, right), "{left} and {right}");
+        }
+        assert!(!is_match("refund", "return"));
+    }
+
+    #[test]
+    fn chinese_pairs_do_not_span_punctuation() {
+        let terms = Vec::from_iter(words("退款，好").into_iter().map(|word| word.term));
+        assert_eq!(terms, ["退", "退款", "款", "好"]);
+    }
+}

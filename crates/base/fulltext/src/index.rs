@@ -1,0 +1,366 @@
+//! An inverted index in memory or in a directory. It stores each document's ID, and not its text.
+//!
+//! All methods block. Only a [`Writer`] has threads, so an index that is never written has none.
+
+use std::path::Path;
+
+use tantivy::collector::TopDocs;
+use tantivy::directory::MmapDirectory;
+use tantivy::query::{
+    BooleanQuery, BoostQuery, ConstScoreQuery, DisjunctionMaxQuery, Occur, TermQuery,
+};
+use tantivy::schema::{
+    Field, IndexRecordOption, STORED, STRING, Schema, TextFieldIndexing, TextOptions, Value as _,
+};
+use tantivy::tokenizer::{Token, TokenStream, Tokenizer};
+use tantivy::{IndexReader, IndexWriter, ReloadPolicy, TantivyDocument, Term};
+
+use crate::analysis::{Word, words};
+
+/// The smallest buffer that tantivy accepts for an indexing thread is 15 MB.
+const WRITER_BYTES: usize = 32_000_000;
+/// The words of a query beyond this number are ignored.
+const QUERY_WORDS_MAX: usize = 64;
+/// How much more a match in the title counts than one in the text.
+const TITLE_BOOST: f32 = 2.0;
+const TOKENIZER: &str = "words";
+
+type BoxedQuery = Box<dyn tantivy::query::Query>;
+
+/// The index is damaged, or its directory cannot be read or written.
+#[derive(Debug, thiserror::Error)]
+#[error("the search index failed: {0}")]
+pub struct Error(#[from] tantivy::TantivyError);
+
+/// What an index is to find.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Document<'a> {
+    /// The unique ID.
+    pub id: &'a str,
+    /// Text that counts twice.
+    pub title: &'a str,
+    /// The other text.
+    pub text: &'a str,
+    /// Exact terms for [`Query::filters`].
+    pub filters: &'a [String],
+}
+
+/// A search. The text has no operators.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Query<'a> {
+    /// The words. Without any, nothing is found.
+    pub text: &'a str,
+    /// True if one word is enough for a match. Otherwise a document must have all of them.
+    pub any_word: bool,
+    /// A document must have at least one term of each list.
+    pub filters: &'a [Vec<String>],
+    /// The maximum number of hits.
+    pub limit: usize,
+}
+
+/// A document that matches a query.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Hit {
+    /// The document's ID.
+    pub id: String,
+    /// The BM25 score.
+    pub score: f32,
+}
+
+#[derive(Clone, Copy)]
+struct Fields {
+    id: Field,
+    title: Field,
+    text: Field,
+    filter: Field,
+}
+
+fn schema() -> (Schema, Fields) {
+    let indexing = TextFieldIndexing::default().set_tokenizer(TOKENIZER);
+    let indexing = indexing.set_index_option(IndexRecordOption::WithFreqs);
+    let text = TextOptions::default().set_indexing_options(indexing);
+    let mut builder = Schema::builder();
+    let fields = Fields {
+        id: builder.add_text_field("id", STRING | STORED),
+        title: builder.add_text_field("title", text.clone()),
+        text: builder.add_text_field("text", text),
+        filter: builder.add_text_field("filter", STRING),
+    };
+    (builder.build(), fields)
+}
+
+/// A searchable set of documents. Cheap to clone.
+#[derive(Clone)]
+pub struct Index {
+    index: tantivy::Index,
+    reader: IndexReader,
+    fields: Fields,
+}
+
+impl Index {
+    /// Creates an empty index in memory.
+    pub fn in_memory() -> Result<Self, Error> {
+        let (schema, fields) = schema();
+        Self::new(tantivy::Index::create_in_ram(schema), fields)
+    }
+
+    /// Opens the index in an existing directory, or creates one there. Reads all of its files.
+    ///
+    /// # Errors
+    /// Fails if a checksum does not match. The caller can then empty the directory and start again.
+    pub fn open(directory: &Path) -> Result<Self, Error> {
+        let (schema, fields) = schema();
+        let directory = MmapDirectory::open(directory).map_err(tantivy::TantivyError::from)?;
+        let index = tantivy::Index::open_or_create(directory, schema)?;
+        if !index.validate_checksum()?.is_empty() {
+            let damaged = "a file does not match its checksum".to_owned();
+            return Err(tantivy::TantivyError::InternalError(damaged).into());
+        }
+        Self::new(index, fields)
+    }
+
+    fn new(index: tantivy::Index, fields: Fields) -> Result<Self, Error> {
+        index.tokenizers().register(TOKENIZER, WordTokenizer);
+        let reader = index.reader_builder().reload_policy(ReloadPolicy::Manual);
+        let reader = reader.try_into()?;
+        Ok(Self {
+            index,
+            reader,
+            fields,
+        })
+    }
+
+    /// Returns the only writer.
+    ///
+    /// # Errors
+    /// Fails while another writer exists.
+    pub fn writer(&self) -> Result<Writer, Error> {
+        Ok(Writer {
+            writer: self.index.writer_with_num_threads(1, WRITER_BYTES)?,
+            index: self.clone(),
+        })
+    }
+
+    /// Returns the text that was given to the last [`Writer::commit`]. Empty for a new index.
+    pub fn checkpoint(&self) -> Result<String, Error> {
+        Ok(self.index.load_metas()?.payload.unwrap_or_default())
+    }
+
+    /// Returns the number of committed documents.
+    pub fn documents(&self) -> u64 {
+        self.reader.searcher().num_docs()
+    }
+
+    /// Returns the best matches among the committed documents, best first.
+    pub fn search(&self, query: &Query<'_>) -> Result<Vec<Hit>, Error> {
+        let mut wanted: Vec<Word> = Vec::new();
+        for word in words(query.text) {
+            if wanted.len() < QUERY_WORDS_MAX && !wanted.contains(&word) {
+                wanted.push(word);
+            }
+        }
+        if wanted.is_empty() || query.limit == 0 {
+            return Ok(Vec::new());
+        }
+        let mut required = vec![self.text_query(&wanted, query.any_word)];
+        required.extend(query.filters.iter().map(|terms| self.filter_query(terms)));
+        let searcher = self.reader.searcher();
+        let top = TopDocs::with_limit(query.limit).order_by_score();
+        let mut hits = Vec::new();
+        for (score, address) in searcher.search(&BooleanQuery::intersection(required), &top)? {
+            let stored: TantivyDocument = searcher.doc(address)?;
+            let id = stored.get_first(self.fields.id).and_then(|id| id.as_str());
+            hits.extend(id.map(str::to_owned).map(|id| Hit { id, score }));
+        }
+        Ok(hits)
+    }
+
+    fn text_query(&self, wanted: &[Word], any_word: bool) -> BoxedQuery {
+        let in_field = |field, word: &Word| -> BoxedQuery {
+            let terms = word.terms().map(|term| term_query(field, term));
+            Box::new(DisjunctionMaxQuery::new(terms.collect()))
+        };
+        let occur = if any_word { Occur::Should } else { Occur::Must };
+        let clauses = wanted.iter().map(|word| -> (Occur, BoxedQuery) {
+            let title = Box::new(BoostQuery::new(
+                in_field(self.fields.title, word),
+                TITLE_BOOST,
+            ));
+            let either = BooleanQuery::union(vec![title, in_field(self.fields.text, word)]);
+            (occur, Box::new(either))
+        });
+        Box::new(BooleanQuery::new(clauses.collect()))
+    }
+
+    fn filter_query(&self, terms: &[String]) -> BoxedQuery {
+        let terms = terms
+            .iter()
+            .map(|term| term_query(self.fields.filter, term));
+        Box::new(ConstScoreQuery::new(
+            Box::new(BooleanQuery::union(terms.collect())),
+            0.0,
+        ))
+    }
+}
+
+fn term_query(field: Field, text: &str) -> BoxedQuery {
+    let term = Term::from_field_text(field, text);
+    Box::new(TermQuery::new(term, IndexRecordOption::WithFreqs))
+}
+
+/// Changes an index. Changes that are not committed are lost when it is dropped.
+pub struct Writer {
+    writer: IndexWriter,
+    index: Index,
+}
+
+impl Writer {
+    /// Adds a document, and removes any other with its ID.
+    pub fn put(&mut self, document: &Document<'_>) -> Result<(), Error> {
+        self.delete(document.id);
+        self.add(document)
+    }
+
+    /// Adds a document whose ID is not in the index. This is faster than [`Self::put`].
+    pub fn add(&mut self, document: &Document<'_>) -> Result<(), Error> {
+        let (fields, mut stored) = (self.index.fields, TantivyDocument::new());
+        stored.add_text(fields.id, document.id);
+        stored.add_text(fields.title, document.title);
+        stored.add_text(fields.text, document.text);
+        for term in document.filters {
+            stored.add_text(fields.filter, term);
+        }
+        self.writer.add_document(stored)?;
+        Ok(())
+    }
+
+    /// Removes the document with this ID.
+    pub fn delete(&mut self, id: &str) {
+        self.writer
+            .delete_term(Term::from_field_text(self.index.fields.id, id));
+    }
+
+    /// Removes every document that has this filter term.
+    pub fn delete_matching(&mut self, filter: &str) {
+        self.writer
+            .delete_term(Term::from_field_text(self.index.fields.filter, filter));
+    }
+
+    /// Makes the changes searchable, and stores `checkpoint` with them atomically.
+    pub fn commit(&mut self, checkpoint: &str) -> Result<(), Error> {
+        let mut commit = self.writer.prepare_commit()?;
+        commit.set_payload(checkpoint);
+        commit.commit()?;
+        Ok(self.index.reader.reload()?)
+    }
+}
+
+#[derive(Clone)]
+struct WordTokenizer;
+
+struct TermStream {
+    terms: std::vec::IntoIter<String>,
+    token: Token,
+}
+
+impl Tokenizer for WordTokenizer {
+    type TokenStream<'a> = TermStream;
+
+    fn token_stream(&mut self, text: &str) -> TermStream {
+        let terms = words(text).into_iter();
+        let terms = terms.flat_map(|word| std::iter::once(word.term).chain(word.alternative));
+        TermStream {
+            terms: Vec::from_iter(terms).into_iter(),
+            token: Token::default(),
+        }
+    }
+}
+
+impl TokenStream for TermStream {
+    fn advance(&mut self) -> bool {
+        let Some(term) = self.terms.next() else {
+            return false;
+        };
+        self.token.text = term;
+        self.token.position = self.token.position.wrapping_add(1);
+        true
+    }
+
+    fn token(&self) -> &Token {
+        &self.token
+    }
+
+    fn token_mut(&mut self) -> &mut Token {
+        &mut self.token
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn fill(index: &Index) {
+        let mut writer = index.writer().unwrap();
+        for (id, title, text, filter) in [
+            ("a", "Lost bags", "Report a delayed suitcase", "open"),
+            ("b", "Refunds", "We refund the fee for a lost bag", "closed"),
+            ("c", "", "replaced", "open"),
+            ("c", "", "Verspätete Flüge", "open"),
+        ] {
+            let filters = &[filter.to_owned()];
+            writer
+                .put(&Document {
+                    id,
+                    title,
+                    text,
+                    filters,
+                })
+                .unwrap();
+        }
+        writer.commit("4").unwrap();
+    }
+
+    fn found(index: &Index, text: &str, any_word: bool, filters: &[Vec<String>]) -> String {
+        let hits = index.search(&Query {
+            text,
+            any_word,
+            filters,
+            limit: 10,
+        });
+        hits.unwrap().into_iter().map(|hit| hit.id).collect()
+    }
+
+    #[test]
+    fn words_and_filters_select_and_titles_rank_first() {
+        let index = Index::in_memory().unwrap();
+        fill(&index);
+        assert_eq!(found(&index, "lost bag", false, &[]), "ab");
+        assert_eq!(
+            found(&index, "lost bag", false, &[vec!["closed".into()]]),
+            "b"
+        );
+        assert_eq!(found(&index, "Flug suitcase", false, &[]), "");
+        assert_eq!(found(&index, "Flug unknown", true, &[]), "c");
+        assert_eq!(found(&index, "replaced", true, &[]), "");
+    }
+
+    #[test]
+    fn a_directory_keeps_its_checkpoint_and_damage_is_detected() {
+        let directory = tempfile::tempdir().unwrap();
+        fill(&Index::open(directory.path()).unwrap());
+        assert_eq!(
+            Index::open(directory.path()).unwrap().checkpoint().unwrap(),
+            "4"
+        );
+        #[allow(clippy::disallowed_methods, reason = "tantivy uses the real disk")]
+        for file in std::fs::read_dir(directory.path()).unwrap() {
+            let path = file.unwrap().path();
+            if path.extension().is_some_and(|it| it == "idx") {
+                let mut bytes = std::fs::read(&path).unwrap();
+                bytes[0] ^= 1;
+                std::fs::write(&path, bytes).unwrap();
+            }
+        }
+        assert!(Index::open(directory.path()).is_err());
+    }
+}

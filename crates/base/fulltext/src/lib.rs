@@ -1,0 +1,22 @@
+//! Full-text search in English, German and Chinese, on tantivy.
+//!
+//! [`words`] splits text without knowing its language. An [`Index`] ranks documents by BM25. It is
+//! derived data, which its owner can always build again.
+//!
+//! ```
+//! use fulltext::{Document, Index, Query};
+//!
+//! let index = Index::in_memory()?;
+//! let mut writer = index.writer()?;
+//! writer.put(&Document { id: "1", text: "行李遺失", ..Document::default() })?;
+//! writer.commit("")?;
+//! let query = Query { text: "遗失", limit: 10, ..Query::default() };
+//! assert_eq!(index.search(&query)?[0].id, "1");
+//! # Ok::<(), fulltext::Error>(())
+//! ```
+
+mod analysis;
+mod index;
+
+pub use analysis::{Word, words};
+pub use index::{Document, Error, Hit, Index, Query, Writer};

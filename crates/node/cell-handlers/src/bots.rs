@@ -1,0 +1,67 @@
+//! Decides which conversations start with a bot, and commits the bot's actions.
+//!
+//! The bots themselves are in the `bots` service.
+
+use std::sync::Arc;
+
+use acd::command::{Command, Open};
+use acd::reply::CommandResult;
+use proto_api::v1::Refusal;
+use proto_internal::raft::v1::{BotActionRequest, BotActionResponse};
+use records::{Key, Records};
+use requests::bot_records::BOT_ACCOUNT;
+use requests::methods::{Handlers, Target};
+use types::version::BOTS_VERSION;
+
+use super::LeaderHandler;
+use crate::convert;
+
+/// Returns the records of this node's replica of the control group.
+pub type ControlRecords = Arc<dyn Fn() -> Records + Send + Sync>;
+
+pub(super) fn declare(handlers: &mut Handlers<LeaderHandler>) {
+    handlers.routed::<BotActionRequest>(
+        |request| Target::conversation(&request.conversation_id),
+        |leader, request, _| Box::pin(leader.bot_action(request)),
+    );
+}
+
+impl LeaderHandler {
+    /// Sets the source of the records that say which channel accounts have a bot.
+    #[must_use]
+    pub fn with_control_records(self, records: ControlRecords) -> Self {
+        Self {
+            control_records: Some(records),
+            ..self
+        }
+    }
+
+    /// Returns true if a new conversation starts with its account's bot. That waits for the version
+    /// with bots, because a leader of an older release would never answer.
+    pub(super) fn starts_with_bot(&self, open: &Open) -> bool {
+        let has_bot = |records: &ControlRecords| {
+            let key = Key::new(BOT_ACCOUNT, open.account.as_str());
+            records().get(&key).is_some()
+        };
+        open.queue.is_none()
+            && open.agent.is_none()
+            && self.control_records.as_ref().is_some_and(has_bot)
+            && (self.handle.view()).with(|cell, _| cell.version() >= BOTS_VERSION)
+    }
+
+    async fn bot_action(&self, request: &BotActionRequest) -> Result<BotActionResponse, Refusal> {
+        let command = convert::bot_action(request)?;
+        let handed_off =
+            (command.conversation()).filter(|_| matches!(command, Command::HandOff(_)));
+        let result = self.execute(command).await?;
+        if let Some(conversation) = handed_off {
+            // A first message that arrived after the `Open` has not chosen the queue yet.
+            self.spawn_reclassify(conversation, None);
+        }
+        let sequence = match result {
+            CommandResult::Sent(sent) => sent.sequence.0,
+            _ => 0,
+        };
+        Ok(BotActionResponse { sequence })
+    }
+}

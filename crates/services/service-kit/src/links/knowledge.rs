@@ -1,0 +1,46 @@
+//! How a bot finds answers in the knowledge base.
+
+use proto_api::v1::Refusal;
+
+/// A customer's question.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ArticleQuery {
+    /// The customer's channel account, whose residency limits where the text may be sent.
+    pub account: String,
+    /// The customer's language tag. May be empty.
+    pub language: String,
+    /// The question.
+    pub text: String,
+    /// The maximum number of matches.
+    pub limit: usize,
+    /// True if the question is to be listed among the failed searches when no match is confident.
+    pub record_miss: bool,
+}
+
+/// A published public article that matches a question.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ArticleMatch {
+    /// The article's ID.
+    pub id: String,
+    /// Its title.
+    pub title: String,
+    /// Its body as plain text, with numbered steps on lines of their own.
+    pub text: String,
+    /// Its absolute URL in the help center.
+    pub url: String,
+    /// The estimated probability that it answers the question, from 0 to 100.
+    pub confidence_percent: u32,
+}
+
+impl ArticleMatch {
+    /// The confidence from which a bot answers, unless its settings say otherwise.
+    pub const DEFAULT_THRESHOLD_PERCENT: u32 = 75;
+}
+
+/// Searches the knowledge base on behalf of customers.
+#[async_trait::async_trait]
+pub trait Knowledge: Send + Sync {
+    /// Returns the best matches, best first, within about one second. It never returns an internal
+    /// article or a draft.
+    async fn search_public(&self, query: &ArticleQuery) -> Result<Vec<ArticleMatch>, Refusal>;
+}

@@ -1,0 +1,62 @@
+//! How services make their records searchable, and search them.
+
+use proto_api::v1::Refusal;
+use records::Record;
+
+/// The searchable content of one record.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SearchDocument {
+    /// The ID that a hit reports. Several records can share one, as a ticket and its comments do.
+    pub result_id: String,
+    /// Text that weighs more than `text`. May be empty.
+    pub title: String,
+    /// The other text.
+    pub text: String,
+    /// Exact terms for [`SearchQuery::filters`], such as `status:open`.
+    pub filters: Vec<String>,
+}
+
+/// Declares record kinds whose records in every cell form one index.
+pub trait SearchSource: Send + Sync {
+    /// Returns the index's name, such as `tickets`.
+    fn index(&self) -> &'static str;
+
+    /// Returns the record kinds.
+    fn kinds(&self) -> &'static [&'static str];
+
+    /// Returns a record's content, or `None` to leave it out.
+    fn document(&self, record: &Record) -> Option<SearchDocument>;
+}
+
+/// A search of one index in one cell.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SearchQuery {
+    /// The name of the index.
+    pub index: String,
+    /// The words, all of which one document must contain.
+    pub text: String,
+    /// A document must have at least one term of each list.
+    pub filters: Vec<Vec<String>>,
+    /// The maximum number of hits, at most 1,000.
+    pub limit: usize,
+}
+
+/// One result of a search.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct SearchHit {
+    /// The document's [`SearchDocument::result_id`].
+    pub id: String,
+    /// The BM25 score.
+    pub score: f32,
+}
+
+/// Searches the full-text indexes.
+#[async_trait::async_trait]
+pub trait Search: Send + Sync {
+    /// Returns hits with distinct IDs, best first. An index lags its records by a moment, so the
+    /// caller must read each hit's record and check who may see it.
+    ///
+    /// # Errors
+    /// Returns a refusal with a retry hint if no node has the index ready.
+    async fn query(&self, cell: u32, query: &SearchQuery) -> Result<Vec<SearchHit>, Refusal>;
+}
