@@ -36,6 +36,16 @@ pub fn to_value<M: Message>(name: &str, message: &M) -> Result<serde_json::Value
     Ok(convert()?)
 }
 
+/// Parses an API message from JSON. `name` is the message's name in the schema, with the package.
+pub fn parse<M: Message + Default>(name: &str, json: serde_json::Value) -> Result<M, CliError> {
+    let parse = || -> anyhow::Result<M> {
+        let descriptor = (POOL.get_message_by_name(name))
+            .ok_or_else(|| anyhow::anyhow!("message {name} is not in the API schema"))?;
+        Ok(DynamicMessage::deserialize(descriptor, json)?.transcode_to()?)
+    };
+    parse().map_err(|error| CliError::usage(format!("the JSON is not a valid {name}: {error}")))
+}
+
 /// Prints an API message as indented JSON.
 pub fn print<M: Message>(name: &str, message: &M) -> Result<(), CliError> {
     out!("{:#}\n", to_value(name, message)?);

@@ -40,7 +40,7 @@ pub(crate) use self::credentials::{
 };
 pub use self::customer::CustomerArgs;
 pub(crate) use self::customer::{CrmArgs, CustomerCommand, DetailsArgs, IdentityArg};
-pub use self::desk::{CannedReplyArgs, TagArgs, TeamChatArgs};
+pub use self::desk::{CannedReplyArgs, NoteArgs, TagArgs, TeamChatArgs};
 pub(crate) use self::desk::{CannedReplyCommand, TeamChatCommand};
 pub use self::hotline::HotlineArgs;
 pub(crate) use self::hotline::{HotlineCommand, HotlineSetArgs};

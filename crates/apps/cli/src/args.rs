@@ -22,7 +22,7 @@ use cli_kit::OutputFormat;
 use cli_services::args::{
     ApiKeyArgs, AssistArgs, AttachmentArgs, BotArgs, CallbackArgs, CannedReplyArgs, ChannelArgs,
     CustomerArgs, DeliveryCommand, EventArgs, HotlineArgs, IncidentArgs, KnowledgeArgs,
-    PlaybookArgs, SearchArgs, SecretArgs, SurveyArgs, TagArgs, TeamChatArgs, TicketArgs, UserArgs,
+    PlaybookArgs, SecretArgs, SurveyArgs, TagArgs, TeamChatArgs, TicketArgs, UserArgs,
     WallboardArgs, WebhookArgs, WidgetArgs,
 };
 use cli_services::audit::AuditArgs;
@@ -157,7 +157,7 @@ pub enum Command {
     /// Configure satisfaction surveys and read their answers.
     Survey(SurveyArgs),
     /// Search the text of conversations.
-    Search(SearchArgs),
+    Search(cli_services::args::SearchArgs),
     /// Manage the prepared texts that agents insert into replies.
     CannedReply(CannedReplyArgs),
     /// Upload and download the files of conversations, and set their limits.
@@ -453,6 +453,7 @@ pub struct ConversationArgs {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum StateArg {
+    Bot,
     Queued,
     Offered,
     Active,
@@ -494,6 +495,8 @@ pub enum ConversationCommand {
     },
     /// Search the archive of ended conversations, newest first.
     Search(SearchArgs),
+    /// Add a note to an ended or archived conversation, and print the notes that were added that way.
+    Note(cli_services::args::NoteArgs),
     /// Add or remove tags, and print the tags of a conversation.
     Tag(TagArgs),
     /// Show the state, routing decisions and transcript of an open or archived conversation.

@@ -57,6 +57,7 @@ pub async fn run(args: ConversationArgs, terminal: Terminal) -> Result<Exit, Cli
         }
         ConversationCommand::Search(args) => crate::archive::search(args).await,
         ConversationCommand::Channel(command) => delivery::run(command, terminal).await,
+        ConversationCommand::Note(args) => tag::note(args).await,
         ConversationCommand::Tag(args) => tag::run(args).await,
         ConversationCommand::Show { id, conn } => {
             let conn = CliConnection::from_args(&conn)?;
@@ -79,6 +80,7 @@ pub async fn run(args: ConversationArgs, terminal: Terminal) -> Result<Exit, Cli
 
 fn to_api_state(state: StateArg) -> ConversationState {
     match state {
+        StateArg::Bot => ConversationState::Bot,
         StateArg::Queued => ConversationState::Queued,
         StateArg::Offered => ConversationState::Offered,
         StateArg::Active => ConversationState::Active,

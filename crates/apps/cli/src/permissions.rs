@@ -20,6 +20,7 @@ const OWN_DIRS: &[&str] = &[
     "journal",
     "log",
     "lost+found",
+    "search",
     "snapshots",
     "spool",
 ];

@@ -80,7 +80,7 @@ struct ControlPlane {
 }
 
 impl ControlPlane {
-    fn replicas(&self, cells: &CellHost) -> Arc<dyn backup::Replicas> {
+    fn replicas(&self, cells: &CellHost) -> Arc<crate::backups::LocalReplicas> {
         Arc::new(crate::backups::LocalReplicas {
             control: self.group.clone(),
             state: self.state.clone(),

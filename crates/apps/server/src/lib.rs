@@ -26,6 +26,7 @@ mod metrics;
 mod reference_test;
 mod services;
 mod start;
+mod transcripts;
 
 pub use api::edge::check_routing_config_offline;
 pub use backups::{Restored, restore};

@@ -12,6 +12,7 @@ use telemetry::metrics::MetricDesc;
 /// The metrics that each service crate declares.
 const SERVICE_METRICS: &[&[MetricDesc]] = &[
     service_kit::METRICS,
+    assist::METRICS,
     audit::METRICS,
     backup::METRICS,
     channels::METRICS,

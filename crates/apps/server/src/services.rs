@@ -13,6 +13,8 @@ use requests::methods::MethodTable;
 use service_kit::{ApiClient, Dispatcher, Registry, Runner, ServiceContext};
 use web_console::{Console, LocalNode};
 
+use crate::backups::LocalReplicas;
+
 /// What the services provide to the rest of the node.
 pub(crate) struct Services {
     /// The services' RPCs.
@@ -32,7 +34,7 @@ pub(crate) struct Services {
 /// Starts every service, with its workers and timers.
 pub(crate) async fn start(
     context: &ServiceContext,
-    (keys, replicas): (Arc<dyn KeyHost>, Arc<dyn backup::Replicas>),
+    (keys, replicas): (Arc<dyn KeyHost>, Arc<LocalReplicas>),
     (node, routing_config): (LocalNode, RoutingConfigWatch),
 ) -> io::Result<Services> {
     let mut registry = Registry::default();
@@ -49,7 +51,7 @@ pub(crate) async fn start(
     };
     let authenticator = auth::register(context, &mut registry, deps).await?;
     cluster_keys::register(context, &mut registry, keys);
-    backup::register(context, &mut registry, replicas);
+    backup::register(context, &mut registry, replicas.clone());
     webhooks::register(context, &mut registry).await?;
     let is_dev = node.dev_credentials;
     let widgets = widget::register(context, &mut registry, routing_config);
@@ -72,7 +74,7 @@ pub(crate) async fn start(
     bots::register(context, &mut registry);
     assist::register(context, &mut registry);
     surveys::register(context, &mut registry, staff.clone());
-    search::register(context, &mut registry);
+    search::register(context, &mut registry, replicas);
     incidents::register(context, &mut registry, staff);
     Ok(Services {
         methods: registry.methods,

@@ -6,14 +6,16 @@ use std::path::Path;
 
 use tantivy::collector::TopDocs;
 use tantivy::directory::MmapDirectory;
-use tantivy::query::{
-    BooleanQuery, BoostQuery, ConstScoreQuery, DisjunctionMaxQuery, Occur, TermQuery,
-};
+use tantivy::indexer::{IndexWriterOptions, LogMergePolicy};
+use tantivy::query::{BooleanQuery, BoostQuery, ConstScoreQuery, DisjunctionMaxQuery, TermQuery};
 use tantivy::schema::{
     Field, IndexRecordOption, STORED, STRING, Schema, TextFieldIndexing, TextOptions, Value as _,
 };
+use tantivy::store::Compressor;
 use tantivy::tokenizer::{Token, TokenStream, Tokenizer};
-use tantivy::{IndexReader, IndexWriter, ReloadPolicy, TantivyDocument, Term};
+use tantivy::{
+    IndexBuilder, IndexReader, IndexSettings, IndexWriter, ReloadPolicy, TantivyDocument, Term,
+};
 
 use crate::analysis::{Word, words};
 
@@ -23,6 +25,10 @@ const WRITER_BYTES: usize = 32_000_000;
 const QUERY_WORDS_MAX: usize = 64;
 /// How much more a match in the title counts than one in the text.
 const TITLE_BOOST: f32 = 2.0;
+/// The share of deleted documents at which a segment is rewritten without them.
+const DELETED_SHARE_MAX: f32 = 0.2;
+/// The size of a block of stored IDs. Each hit reads one.
+const STORE_BLOCK_BYTES: usize = 512;
 const TOKENIZER: &str = "words";
 
 type BoxedQuery = Box<dyn tantivy::query::Query>;
@@ -35,7 +41,7 @@ pub struct Error(#[from] tantivy::TantivyError);
 /// What an index is to find.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Document<'a> {
-    /// The unique ID.
+    /// The ID that a hit reports.
     pub id: &'a str,
     /// Text that counts twice.
     pub title: &'a str,
@@ -75,7 +81,7 @@ struct Fields {
     filter: Field,
 }
 
-fn schema() -> (Schema, Fields) {
+fn builder() -> (IndexBuilder, Fields) {
     let indexing = TextFieldIndexing::default().set_tokenizer(TOKENIZER);
     let indexing = indexing.set_index_option(IndexRecordOption::WithFreqs);
     let text = TextOptions::default().set_indexing_options(indexing);
@@ -86,7 +92,14 @@ fn schema() -> (Schema, Fields) {
         text: builder.add_text_field("text", text),
         filter: builder.add_text_field("filter", STRING),
     };
-    (builder.build(), fields)
+    let settings = IndexSettings {
+        docstore_compression: Compressor::None,
+        docstore_compress_dedicated_thread: false,
+        docstore_blocksize: STORE_BLOCK_BYTES,
+        ..IndexSettings::default()
+    };
+    let index = IndexBuilder::new().schema(builder.build());
+    (index.settings(settings), fields)
 }
 
 /// A searchable set of documents. Cheap to clone.
@@ -100,8 +113,8 @@ pub struct Index {
 impl Index {
     /// Creates an empty index in memory.
     pub fn in_memory() -> Result<Self, Error> {
-        let (schema, fields) = schema();
-        Self::new(tantivy::Index::create_in_ram(schema), fields)
+        let (builder, fields) = builder();
+        Self::new(builder.create_in_ram()?, fields)
     }
 
     /// Opens the index in an existing directory, or creates one there. Reads all of its files.
@@ -109,9 +122,9 @@ impl Index {
     /// # Errors
     /// Fails if a checksum does not match. The caller can then empty the directory and start again.
     pub fn open(directory: &Path) -> Result<Self, Error> {
-        let (schema, fields) = schema();
+        let (builder, fields) = builder();
         let directory = MmapDirectory::open(directory).map_err(tantivy::TantivyError::from)?;
-        let index = tantivy::Index::open_or_create(directory, schema)?;
+        let index = builder.open_or_create(directory)?;
         if !index.validate_checksum()?.is_empty() {
             let damaged = "a file does not match its checksum".to_owned();
             return Err(tantivy::TantivyError::InternalError(damaged).into());
@@ -135,8 +148,14 @@ impl Index {
     /// # Errors
     /// Fails while another writer exists.
     pub fn writer(&self) -> Result<Writer, Error> {
+        let options = IndexWriterOptions::builder().memory_budget_per_thread(WRITER_BYTES);
+        let options = options.num_worker_threads(1).num_merge_threads(1).build();
+        let writer: IndexWriter = self.index.writer_with_options(options)?;
+        let mut policy = LogMergePolicy::default();
+        policy.set_del_docs_ratio_before_merge(DELETED_SHARE_MAX);
+        writer.set_merge_policy(Box::new(policy));
         Ok(Writer {
-            writer: self.index.writer_with_num_threads(1, WRITER_BYTES)?,
+            writer,
             index: self.clone(),
         })
     }
@@ -167,7 +186,8 @@ impl Index {
         let searcher = self.reader.searcher();
         let top = TopDocs::with_limit(query.limit).order_by_score();
         let mut hits = Vec::new();
-        for (score, address) in searcher.search(&BooleanQuery::intersection(required), &top)? {
+        let required = combine(required, BooleanQuery::intersection);
+        for (score, address) in searcher.search(&*required, &top)? {
             let stored: TantivyDocument = searcher.doc(address)?;
             let id = stored.get_first(self.fields.id).and_then(|id| id.as_str());
             hits.extend(id.map(str::to_owned).map(|id| Hit { id, score }));
@@ -176,20 +196,19 @@ impl Index {
     }
 
     fn text_query(&self, wanted: &[Word], any_word: bool) -> BoxedQuery {
-        let in_field = |field, word: &Word| -> BoxedQuery {
+        let in_field = |field, word: &Word| {
             let terms = word.terms().map(|term| term_query(field, term));
-            Box::new(DisjunctionMaxQuery::new(terms.collect()))
+            combine(terms.collect(), DisjunctionMaxQuery::new)
         };
-        let occur = if any_word { Occur::Should } else { Occur::Must };
-        let clauses = wanted.iter().map(|word| -> (Occur, BoxedQuery) {
-            let title = Box::new(BoostQuery::new(
-                in_field(self.fields.title, word),
-                TITLE_BOOST,
-            ));
-            let either = BooleanQuery::union(vec![title, in_field(self.fields.text, word)]);
-            (occur, Box::new(either))
+        let clauses = wanted.iter().map(|word| -> BoxedQuery {
+            let title = BoostQuery::new(in_field(self.fields.title, word), TITLE_BOOST);
+            let text = in_field(self.fields.text, word);
+            Box::new(BooleanQuery::union(vec![Box::new(title), text]))
         });
-        Box::new(BooleanQuery::new(clauses.collect()))
+        match any_word {
+            true => combine(clauses.collect(), BooleanQuery::union),
+            false => combine(clauses.collect(), BooleanQuery::intersection),
+        }
     }
 
     fn filter_query(&self, terms: &[String]) -> BoxedQuery {
@@ -200,6 +219,18 @@ impl Index {
             Box::new(BooleanQuery::union(terms.collect())),
             0.0,
         ))
+    }
+}
+
+/// Joins queries, or returns the only one. Tantivy skips blocks of weak matches only for a union of
+/// plain terms.
+fn combine<Q: tantivy::query::Query>(
+    queries: Vec<BoxedQuery>,
+    join: fn(Vec<BoxedQuery>) -> Q,
+) -> BoxedQuery {
+    match <[BoxedQuery; 1]>::try_from(queries) {
+        Ok([only]) => only,
+        Err(queries) => Box::new(join(queries)),
     }
 }
 
@@ -221,7 +252,7 @@ impl Writer {
         self.add(document)
     }
 
-    /// Adds a document whose ID is not in the index. This is faster than [`Self::put`].
+    /// Adds a document, and keeps any other with its ID. This is faster than [`Self::put`].
     pub fn add(&mut self, document: &Document<'_>) -> Result<(), Error> {
         let (fields, mut stored) = (self.index.fields, TantivyDocument::new());
         stored.add_text(fields.id, document.id);

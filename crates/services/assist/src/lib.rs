@@ -1,6 +1,38 @@
-//! Skeleton.
+//! The client for OpenAI-compatible endpoints, and the features with which a model assists agents.
+//!
+//! `settings` stores the endpoints and the enabled features. `client` provides `Links.models` to
+//! every service: it selects an endpoint by residency, and guards it with a `circuit` breaker.
+//! `protocol` has the JSON formats, and `model` the other pure rules. `drafts` suggests replies and
+//! summaries, and `translations` translates messages and keeps the originals.
+//!
+//! Invariant: this service never writes to a transcript, so no model's text reaches a customer
+//! unless an agent sends it.
 
-use service_kit::{Registry, ServiceContext};
+mod circuit;
+mod client;
+mod drafts;
+mod metrics;
+mod model;
+mod protocol;
+#[cfg(test)]
+mod service_test;
+mod settings;
+mod translations;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto_api::v1::{
+    ConversationSummary, ErrorReason, Refusal, SupervisorServiceGetTranscriptRequest,
+    SupervisorServiceGetTranscriptResponse,
+};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{internal, no_routing_config, refusal};
+use requests::methods::Handlers;
+use service_kit::{Models, PersonalData, Registry, ServiceContext, principal};
+use types::routing_config::RoutingConfig;
+
+pub use metrics::METRICS;
 
 /// The service's public API.
 #[allow(missing_docs, clippy::all, reason = "generated code")]
@@ -8,7 +40,76 @@ pub mod v1 {
     include!(concat!(env!("OUT_DIR"), "/antiphon.assist.v1.rs"));
 }
 
+#[allow(clippy::all, reason = "generated code")]
+mod stored {
+    include!(concat!(env!("OUT_DIR"), "/antiphon.assist.store.v1.rs"));
+}
+
+/// How long a call by staff waits for a model. It does not follow the caller's deadline, because a
+/// short deadline would then open the circuit for all callers.
+const MODEL_TIMEOUT: Duration = Duration::from_secs(9);
+
+struct Assist {
+    context: ServiceContext,
+    client: Arc<client::Client>,
+}
+
 /// Adds the service to a node.
-pub fn register(_context: &ServiceContext, registry: &mut Registry) {
+pub fn register(context: &ServiceContext, registry: &mut Registry) {
+    let assist = Assist::start(context, &registry.metrics);
     registry.methods.add_schema(&v1::SCHEMA);
+    registry.methods.add_local(handlers(), assist);
+}
+
+fn handlers() -> Handlers<Arc<Assist>> {
+    Handlers::new(&[settings::declare, drafts::declare, translations::declare])
+}
+
+impl Assist {
+    fn start(context: &ServiceContext, metrics: &telemetry::metrics::Registry) -> Arc<Self> {
+        let client = Arc::new(client::Client::new(context.clone(), metrics));
+        (context.links.models).set(&(client.clone() as Arc<dyn Models>));
+        let assist = Arc::new(Self {
+            context: context.clone(),
+            client,
+        });
+        let personal_data: Arc<dyn PersonalData> = assist.clone();
+        (context.links.personal_data.lock()).push(Arc::downgrade(&personal_data));
+        assist
+    }
+
+    fn routing_config(&self) -> Result<Arc<RoutingConfig>, Refusal> {
+        (self.context.cluster.routing_config()).ok_or_else(no_routing_config)
+    }
+
+    /// Reads part of a transcript with the caller's rights, without internal notes.
+    async fn transcript(
+        &self,
+        conversation_id: &str,
+        (after_sequence, page_size): (u64, u32),
+        call: &ForwardCall,
+    ) -> Result<(ConversationSummary, SupervisorServiceGetTranscriptResponse), Refusal> {
+        // The engine does not restrict a call without a principal.
+        principal(call)?;
+        let request = SupervisorServiceGetTranscriptRequest {
+            conversation_id: conversation_id.to_owned(),
+            after_sequence,
+            page_size,
+            after_note: u32::MAX.into(),
+        };
+        let mut page = self.context.api.call_as_caller(&request, call).await?;
+        let missing = || internal("the response has no conversation");
+        Ok((page.conversation.take().ok_or_else(missing)?, page))
+    }
+
+    /// Returns a conversation whose transcript the caller may read.
+    async fn readable(&self, id: &str, call: &ForwardCall) -> Result<ConversationSummary, Refusal> {
+        Ok(self.transcript(id, (0, 1), call).await?.0)
+    }
+}
+
+/// Returns `NOT_ALLOWED` unless a feature is enabled.
+fn require_enabled(is_enabled: bool, feature: &str) -> Result<(), Refusal> {
+    let message = || format!("the {feature} feature is off; an admin can enable it");
+    (is_enabled.then_some(())).ok_or_else(|| refusal(ErrorReason::NotAllowed, message()))
 }

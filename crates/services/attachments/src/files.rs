@@ -16,7 +16,8 @@ use service_kit::{
 use types::ids::AccountId;
 use types::routing_config::Residency;
 
-use crate::model::{self, UNCLAIMED};
+use crate::content::FileType;
+use crate::model::{self, IMAGES_OWNER, UNCLAIMED};
 use crate::stored::{File, Grant, Owner};
 use crate::{Attachments, DAY_MS, MIB, MINUTE_MS, content};
 
@@ -39,6 +40,7 @@ impl Quota {
     const OWNER: Self = Self::new(500, 1_024);
     const ANONYMOUS_OWNER: Self = Self::new(50, 100);
     const OWNER_UNCLAIMED: Self = Self::new(10, 25);
+    const IMAGES: Self = Self::new(5_000, 4_096);
     const CELL_UNCLAIMED: Self = Self::new(500, 256);
 
     const fn new(files: usize, mib: u64) -> Self {
@@ -86,7 +88,11 @@ impl Attachments {
     }
 
     /// Returns the sites that may store an account's files, or `None` if it does not exist.
+    /// Images have no account, and may be stored at every site.
     pub(crate) fn residency(&self, account: &str) -> Result<Option<Residency>, Refusal> {
+        if account.is_empty() {
+            return Ok(Some(Residency::ANYWHERE.clone()));
+        }
         let config = self.context.cluster.routing_config();
         let config = config.ok_or_else(no_routing_config)?;
         let id = AccountId::new(account).ok();
@@ -98,12 +104,26 @@ impl Attachments {
     pub(crate) async fn store(&self, grant: &Grant, bytes: Bytes) -> Result<Attachment, Refusal> {
         let settings = self.settings()?;
         settings.check_size(bytes.len() as u64)?;
-        let (env, sample) = (&self.context.env, bytes.clone());
-        let file_type = env.compute.run(move || content::detect(&sample)).await;
         let allowed = &settings.allowed_types;
-        let file_type = file_type
+        let file_type = (self.detect(&bytes).await)
             .filter(|found| allowed.iter().any(|name| name == found.media_type))
             .ok_or_else(|| refusal(ErrorReason::NotAllowed, "this type of file is not allowed"))?;
+        self.store_checked(grant, file_type, bytes).await
+    }
+
+    pub(crate) async fn detect(&self, bytes: &Bytes) -> Option<&'static FileType> {
+        let (env, sample) = (&self.context.env, bytes.clone());
+        env.compute.run(move || content::detect(&sample)).await
+    }
+
+    /// Stores a file whose size and type are allowed.
+    pub(crate) async fn store_checked(
+        &self,
+        grant: &Grant,
+        file_type: &FileType,
+        bytes: Bytes,
+    ) -> Result<Attachment, Refusal> {
+        let env = &self.context.env;
         let owner = grant.owner.clone().unwrap_or_default();
         let unknown = || refusal(ErrorReason::AccountNotFound, "the account does not exist");
         let residency = self.residency(&owner.account)?.ok_or_else(unknown)?;
@@ -143,15 +163,16 @@ impl Attachments {
             if let Some(same) = owned.iter().find(|file| file.value.sha256 == new.sha256) {
                 return Ok(same.value.clone());
             }
-            let quota = match is_anonymous {
-                true => Quota::ANONYMOUS_OWNER,
-                false => Quota::OWNER,
+            let (quota, owner) = match is_anonymous {
+                true => (Quota::ANONYMOUS_OWNER, "the customer"),
+                false if new.owner == IMAGES_OWNER => (Quota::IMAGES, "the knowledge base"),
+                false => (Quota::OWNER, "the customer"),
             };
             let unclaimed = owned.iter().filter(|file| file.value.is_unclaimed);
             if !quota.admits(owned.iter(), new)
                 || (new.is_unclaimed && !Quota::OWNER_UNCLAIMED.admits(unclaimed, new))
             {
-                let message = "the customer has reached the limit for stored files";
+                let message = format!("{owner} has reached the limit for stored files");
                 return Err(refusal(ErrorReason::NotAllowed, message));
             }
             if new.is_unclaimed && is_anonymous {
@@ -188,7 +209,10 @@ impl Attachments {
             file.holders = holders.into_iter().cloned().collect();
             file.is_complete = true;
             file.is_unclaimed &= written.is_unclaimed;
-            file.expires_wall_ms = file.expires_wall_ms.max(self.expiry(file.is_unclaimed)?);
+            file.expires_wall_ms = match file.owner == IMAGES_OWNER {
+                true => u64::MAX,
+                false => file.expires_wall_ms.max(self.expiry(file.is_unclaimed)?),
+            };
             writes.update(&found, &file);
             if store.commit(cell, writes).await?.is_some() {
                 return Ok(());
@@ -221,7 +245,7 @@ impl Attachments {
     }
 
     /// Commits the writes that `change` adds for each of an owner's files.
-    async fn change_owned(
+    pub(crate) async fn change_owned(
         &self,
         cell: u32,
         owner: &str,
@@ -239,15 +263,23 @@ impl Attachments {
         Err(conflict())
     }
 
-    /// Returns an owner's records in one cell. The quota keeps them within one page.
+    /// Returns an owner's records in one cell. The quota bounds their number.
     async fn owned(&self, cell: u32, owner: &str) -> Result<Vec<Stored<File>>, Refusal> {
-        let scan = Scan::prefix(File::KIND, Order::Id, &model::file_id(owner, ""));
-        Ok(self.context.store.scan(cell, scan).await?.items)
+        let mut scan = Scan::prefix(File::KIND, Order::Id, &model::file_id(owner, ""));
+        let mut files = Vec::new();
+        loop {
+            let page = self.context.store.scan(cell, scan.clone()).await?;
+            files.extend(page.items);
+            if page.next_cursor.is_empty() {
+                return Ok(files);
+            }
+            scan.cursor = page.next_cursor;
+        }
     }
 
     /// Returns a stored file's cell and record.
     pub(crate) async fn find(&self, owner: &Owner, id: &str) -> Result<(u32, File), Refusal> {
-        if id.len() != 64 || !id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        if !model::is_content_hash(id) {
             let problem = "must have 64 hexadecimal digits";
             return Err(field_invalid("attachment_id", problem));
         }

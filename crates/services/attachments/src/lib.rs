@@ -6,6 +6,7 @@
 //! | `grant`, `routes` | Signed paths, and `PUT` and `GET` under `/files/`. |
 //! | `content` | Type detection and file names. |
 //! | `model`, `files` | The records in the owner's cell, and storing, reading and erasing files. |
+//! | `kept` | The files of tickets and the images of articles. |
 //! | `copies`, `local`, `bucket` | The bytes: on other nodes, on this node and in S3. |
 //! | `backup` | The files that a backup copies. |
 //! | `timers`, `sweep` | Retention, deletion of leftover bytes, and repair of lost copies. |
@@ -20,6 +21,7 @@ mod copies;
 mod files;
 mod grant;
 mod handlers;
+mod kept;
 mod local;
 mod model;
 mod routes;
@@ -32,7 +34,9 @@ mod timers;
 use std::sync::Arc;
 
 use requests::methods::Handlers;
-use service_kit::{Files, PeerHandler, PersonalData, Registry, ServiceContext, StoredFiles};
+use service_kit::{
+    Files, KeptFiles, PeerHandler, PersonalData, Registry, ServiceContext, StoredFiles,
+};
 
 /// The service's public API.
 #[allow(missing_docs, clippy::all, reason = "generated code")]
@@ -79,6 +83,7 @@ fn start(context: &ServiceContext, registry: &mut Registry) -> Arc<Attachments> 
     links
         .stored_files
         .set(&(service.clone() as Arc<dyn StoredFiles>));
+    (links.kept_files).set(&(service.clone() as Arc<dyn KeptFiles>));
     let personal_data: Arc<dyn PersonalData> = service.clone();
     (links.personal_data.lock()).push(Arc::downgrade(&personal_data));
     let peer_handler: Arc<dyn PeerHandler> = service.clone();

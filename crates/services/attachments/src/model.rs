@@ -11,6 +11,8 @@ use crate::{DAY_MS, SIZE_BYTES_MAX};
 
 /// The prefix of the index key of unclaimed files. The account follows it.
 pub(crate) const UNCLAIMED: &str = "unclaimed/";
+/// The owner of the images that belong to no customer. No customer's hash equals it.
+pub(crate) const IMAGES_OWNER: &str = "images";
 /// How long the deletion of a file's bytes is retried.
 const REMOVAL_MS: u64 = 30 * DAY_MS;
 
@@ -96,6 +98,10 @@ pub(crate) fn delete(writes: &mut Transaction, file: &Stored<File>, now_ms: u64)
 
 pub(crate) fn file_id(owner: &str, sha256: &str) -> String {
     format!("{owner}/{sha256}")
+}
+
+pub(crate) fn is_content_hash(id: &str) -> bool {
+    id.len() == 64 && id.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 pub(crate) fn owner_hash(owner: &Address) -> String {

@@ -20,7 +20,8 @@ use requests::methods::Handlers;
 use service_kit::testing::{self, MemoryStore};
 use service_kit::{
     Address, CONTROL_GROUP, ClusterNode, ClusterView, DataSubject, Dispatcher, Event, Files,
-    OutboundPause, PeerHandler, Peers, PersonalData, Registry, Runner, Transaction, principal,
+    KeptFiles, OutboundPause, PeerHandler, Peers, PersonalData, Registry, Runner, Transaction,
+    principal,
 };
 use tokio::time::sleep;
 use tower::ServiceExt as _;
@@ -568,4 +569,43 @@ async fn expired_files_are_not_deleted_until_a_restored_cluster_is_resumed() {
     store.commit(CONTROL_GROUP, resume).await.unwrap();
     sleep(Duration::from_secs(30)).await;
     assert_eq!(cluster.copies().await, [0, 0, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn image_is_copied_to_two_sites_and_stays_until_it_is_deleted() {
+    let cluster = Cluster::start();
+    let (first, last) = (&cluster.nodes[0], &cluster.nodes[2]);
+    let refused = first.put_image("a.svg", "<svg/>".into()).await;
+    assert_eq!(refused.unwrap_err().reason(), ErrorReason::NotAllowed);
+    let image = first.put_image("a.png", picture()).await.unwrap();
+    cluster.clock.advance_ms(5_000 * DAY_MS);
+    sleep(Duration::from_secs(2)).await;
+    last.sweep().await.unwrap();
+    assert_eq!(cluster.copies().await.iter().sum::<usize>(), 2);
+    assert!(first.get(&owner("ann"), &image.id).await.is_err());
+
+    cluster.memory.groups[1].set_quorum(false);
+    assert_eq!(last.get_image(&image.id).await.unwrap().1, picture());
+    cluster.memory.groups[1].set_quorum(true);
+    last.delete_image(&image.id).await.unwrap();
+    sleep(Duration::from_secs(2)).await;
+    let refused = first.get_image(&image.id).await;
+    assert_eq!(refused.unwrap_err().reason(), ErrorReason::NotFound);
+    assert_eq!(cluster.copies().await, [0, 0, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn kept_file_outlives_the_retention_until_the_latest_requested_time() {
+    let cluster = Cluster::start();
+    let (node, ann) = (&cluster.nodes[0], owner("ann"));
+    let id = cluster.put(0).await.unwrap().id;
+    let until_ms = node.now_ms() + 1_000 * DAY_MS;
+    assert!(node.keep(&owner("eve"), &id, until_ms).await.is_err());
+    node.keep(&ann, &id, until_ms).await.unwrap();
+    node.keep(&ann, &id, 1).await.unwrap();
+    for (days, is_kept) in [(999, true), (2, false)] {
+        cluster.clock.advance_ms(days * DAY_MS);
+        sleep(Duration::from_secs(2)).await;
+        assert_eq!(node.get(&ann, &id).await.is_ok(), is_kept);
+    }
 }

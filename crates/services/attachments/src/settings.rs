@@ -42,16 +42,21 @@ impl Settings {
         if limit == 0 {
             return Err(refusal(ErrorReason::NotAllowed, "attachments are disabled"));
         }
-        if bytes == 0 {
-            return Err(refusal(ErrorReason::NotAllowed, "the file is empty"));
-        }
-        if bytes > limit {
-            let message = format!("the file has {bytes} bytes, but the limit is {limit}");
-            let refused = refusal(ErrorReason::MessageTooLarge, message);
-            return Err(refused.with("bytes", bytes).with("limitBytes", limit));
-        }
-        Ok(())
+        check_size(bytes, limit)
     }
+}
+
+/// Refuses an empty file, and one with more than `limit` bytes.
+pub(crate) fn check_size(bytes: u64, limit: u64) -> Result<(), Refusal> {
+    if bytes == 0 {
+        return Err(refusal(ErrorReason::NotAllowed, "the file is empty"));
+    }
+    if bytes > limit {
+        let message = format!("the file has {bytes} bytes, but the limit is {limit}");
+        let refused = refusal(ErrorReason::MessageTooLarge, message);
+        return Err(refused.with("bytes", bytes).with("limitBytes", limit));
+    }
+    Ok(())
 }
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Attachments>>) {

@@ -1,6 +1,44 @@
-//! Skeleton.
+//! Bots that answer customers before an agent does.
+//!
+//! The engine starts the conversations of an account with a bot in the state `BOT`. A worker sets a
+//! timer for each customer message, and the timer takes one turn on the cell's leader.
+//!
+//! | Module | Contents |
+//! | --- | --- |
+//! | `model`, `intent`, `texts` | The dialogue, as a pure state machine. |
+//! | `settings`, `handlers` | The settings and the RPCs. |
+//! | `worker` | The records, and what wakes a conversation's bot. |
+//! | `turn`, `ending` | Committing replies, handoffs and tickets. |
+//! | `answers`, `llm`, `external` | Where answers come from, and the circuit breaker. |
+//!
+//! Invariant: a bot reads only the customer's view of its own conversation, public articles and that
+//! customer's orders, so no text can make it reveal anything else.
 
-use service_kit::{Registry, ServiceContext};
+mod answers;
+mod ending;
+mod external;
+#[cfg(test)]
+mod external_test;
+mod handlers;
+mod intent;
+mod llm;
+mod model;
+#[cfg(test)]
+mod model_test;
+#[cfg(test)]
+mod service_test;
+mod settings;
+mod texts;
+mod turn;
+mod worker;
+
+use std::sync::Arc;
+
+use requests::methods::Handlers;
+use service_kit::{PersonalData, Registry, ServiceContext};
+
+use external_api::v1 as wire;
+use store::v1 as stored;
 
 /// The service's public API.
 #[allow(missing_docs, clippy::all, reason = "generated code")]
@@ -8,7 +46,46 @@ pub mod v1 {
     include!(concat!(env!("OUT_DIR"), "/antiphon.bots.v1.rs"));
 }
 
+#[allow(clippy::all, reason = "generated code")]
+mod external_api {
+    pub(crate) mod v1 {
+        include!(concat!(env!("OUT_DIR"), "/antiphon.bots.external.v1.rs"));
+    }
+}
+
+#[allow(clippy::all, reason = "generated code")]
+mod store {
+    pub(crate) mod v1 {
+        include!(concat!(env!("OUT_DIR"), "/antiphon.bots.store.v1.rs"));
+    }
+}
+
+/// The service's state on one node.
+struct Service {
+    context: ServiceContext,
+    breakers: answers::Breakers,
+    clients: external::Clients,
+}
+
+impl Service {
+    fn now_ms(&self) -> u64 {
+        self.context.env.clock.now_ms()
+    }
+}
+
 /// Adds the service to a node.
-pub fn register(_context: &ServiceContext, registry: &mut Registry) {
+pub fn register(context: &ServiceContext, registry: &mut Registry) {
+    let service = Arc::new(Service {
+        context: context.clone(),
+        breakers: answers::Breakers::default(),
+        clients: external::Clients::default(),
+    });
+    let personal_data: Arc<dyn PersonalData> = service.clone();
+    (context.links.personal_data.lock()).push(Arc::downgrade(&personal_data));
+    registry.workers.push(service.clone());
+    registry.timers.push(service.clone());
+    (registry.timers).push(Arc::new(worker::Sweeper(context.clone())));
     registry.methods.add_schema(&v1::SCHEMA);
+    let handlers = Handlers::new(&[handlers::declare]);
+    registry.methods.add_local(handlers, service);
 }

@@ -13,12 +13,12 @@ use requests::methods::Handlers;
 use requests::validate;
 use reqwest::Url;
 use serde_json::{Value, json};
-use service_kit::{CONTROL_GROUP, Entity, Transaction};
+use service_kit::{Address, CONTROL_GROUP, Crm, CrmOrder, Entity, Transaction};
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::timeout;
 
 use crate::model::check_count;
-use crate::stored::{CrmSettings, Endpoint, Profile};
+use crate::stored::{CrmSettings, Endpoint, Member, Profile};
 use crate::{Service, v1};
 
 const SETTINGS_ID: &str = "crm";
@@ -145,26 +145,12 @@ async fn get_records(
     call: &ForwardCall,
 ) -> Result<v1::GetCrmRecordsResponse, Refusal> {
     let profile = service.visible(&request.customer_id, call).await?.value;
-    let control = service.context.store.local_control();
-    let settings = control.get::<CrmSettings>(SETTINGS_ID)?;
-    let endpoints = settings.map(|it| it.value.endpoints).unwrap_or_default();
-    let account = profile.members.first().map(|it| it.account.clone());
-    let account = account.unwrap_or_default();
-    let is_free = |name: &str| (service.account(name)).is_ok_and(|it| it.residency.is_anywhere());
-    let is_unrestricted = profile.members.iter().all(|it| is_free(&it.account));
-    let serves = |it: &Endpoint| {
-        it.accounts.contains(&account) || (it.accounts.is_empty() && is_unrestricted)
-    };
-    let Some(endpoint) = endpoints.into_iter().find(serves) else {
+    // An identity that an agent merely added must not reveal its owner's orders.
+    let established = (profile.members.iter()).filter(|it| profile.is_established(it));
+    let body = request_body(Some(&profile), established);
+    let Some(answer) = look_up(service, &profile.members, body).await? else {
         return Ok(v1::GetCrmRecordsResponse::default());
     };
-    let timeout_ms = match endpoint.timeout_ms {
-        0 => DEFAULT_TIMEOUT_MS,
-        given => given,
-    };
-    let deadline = Duration::from_millis(timeout_ms.into());
-    let answer = timeout(deadline, ask(service, &endpoint, &profile)).await;
-    let answer = answer.unwrap_or_else(|_| Err(format!("no response within {timeout_ms} ms")));
     let (body, error) = match answer {
         Ok(body) => (body, String::new()),
         Err(error) => (Value::Null, error),
@@ -178,15 +164,78 @@ async fn get_records(
     })
 }
 
-fn request_body(profile: &Profile) -> String {
-    // An identity that an agent merely added must not reveal its owner's orders.
-    let members = profile.members.iter();
+/// The customer sees the result, so the request names only what is proven to be theirs.
+#[async_trait::async_trait]
+impl Crm for Service {
+    async fn orders(&self, identity: &Address) -> Result<Option<Vec<CrmOrder>>, Refusal> {
+        let found = self.lookup(identity).await?.profile;
+        let mut profile = found.map(|found| found.value).unwrap_or_default();
+        // The profile of a first contact may not exist yet.
+        profile.add(identity)?;
+        let body = own_request_body(&profile, identity);
+        let Some(answer) = look_up(self, &profile.members, body).await? else {
+            return Ok(None);
+        };
+        let body = answer.map_err(|error| refusal(ErrorReason::NodeUnreachable, error))?;
+        let order = |record: v1::CrmRecord| CrmOrder {
+            id: record.id,
+            title: record.title,
+            status: record.status,
+            date: record.date,
+        };
+        let orders = records(&body["orders"]).into_iter();
+        Ok(Some(orders.map(order).collect()))
+    }
+}
+
+/// Asks the endpoint that serves a profile with these members. Returns `None` if there is none.
+async fn look_up(
+    service: &Service,
+    members: &[Member],
+    body: String,
+) -> Result<Option<Result<Value, String>>, Refusal> {
+    let control = service.context.store.local_control();
+    let settings = control.get::<CrmSettings>(SETTINGS_ID)?;
+    let endpoints = settings.map(|it| it.value.endpoints).unwrap_or_default();
+    let account = members.first().map(|it| it.account.clone());
+    let account = account.unwrap_or_default();
+    let is_free = |name: &str| (service.account(name)).is_ok_and(|it| it.residency.is_anywhere());
+    let is_unrestricted = members.iter().all(|it| is_free(&it.account));
+    let serves = |it: &Endpoint| {
+        it.accounts.contains(&account) || (it.accounts.is_empty() && is_unrestricted)
+    };
+    let Some(endpoint) = endpoints.into_iter().find(serves) else {
+        return Ok(None);
+    };
+    let timeout_ms = match endpoint.timeout_ms {
+        0 => DEFAULT_TIMEOUT_MS,
+        given => given,
+    };
+    let deadline = Duration::from_millis(timeout_ms.into());
+    let answer = timeout(deadline, ask(service, &endpoint, body)).await;
+    let late = |_| Err(format!("no response within {timeout_ms} ms"));
+    Ok(Some(answer.unwrap_or_else(late)))
+}
+
+/// Names an identity and those that are proven to be the same person. The profile's own IDs are
+/// included only if the identity is proven to own it, and no merge has mixed in another person's.
+fn own_request_body(profile: &Profile, identity: &Address) -> String {
+    let own = profile.member(identity);
+    let is_proven = |it: &&Member| it.is(identity) || own.is_some_and(|own| own.is_proven_same(it));
+    let is_owner = own.is_some_and(|own| profile.is_owner(own)) && profile.merged.is_empty();
+    let members = profile.members.iter().filter(is_proven);
+    request_body(is_owner.then_some(profile), members)
+}
+
+fn request_body<'a>(
+    profile: Option<&Profile>,
+    members: impl Iterator<Item = &'a Member>,
+) -> String {
     let identities = members
-        .filter(|it| profile.is_established(it))
         .map(|it| json!({"account": it.account, "address": it.address, "verified": it.verified}));
     let data = json!({
-        "customerId": profile.id,
-        "externalId": profile.details().external_id,
+        "customerId": profile.map_or("", |it| &it.id),
+        "externalId": profile.map(|it| it.details().external_id).unwrap_or_default(),
         "identities": Vec::from_iter(identities),
     });
     json!({"type": "customer.lookup", "data": data}).to_string()
@@ -200,7 +249,7 @@ fn signing_key(service: &Service, name: &str) -> Result<Vec<u8>, String> {
 }
 
 /// Makes the call. An error is shown to agents, so it contains neither the URL nor the response.
-async fn ask(service: &Service, endpoint: &Endpoint, profile: &Profile) -> Result<Value, String> {
+async fn ask(service: &Service, endpoint: &Endpoint, body: String) -> Result<Value, String> {
     let permit = service.crm.permits.try_acquire();
     let _permit = permit.map_err(|_| "too many calls to the CRM are in progress")?;
     let key = signing_key(service, &endpoint.secret_name)?;
@@ -213,7 +262,7 @@ async fn ask(service: &Service, endpoint: &Endpoint, profile: &Profile) -> Resul
     });
     let (id, now_s) = (env.random.uuid(), service.now_ms() / 1_000);
     let request = (client.await?.post(&endpoint.url)).header("content-type", "application/json");
-    let request = signing::sign(request, &key, &id, now_s, request_body(profile).into());
+    let request = signing::sign(request, &key, &id, now_s, body.into());
     let response = request.send().await.map_err(|error| {
         tracing::warn!(error = ?error.without_url(), "cannot reach the CRM");
         "the CRM cannot be reached"
@@ -247,4 +296,32 @@ fn records(list: &Value) -> Vec<v1::CrmRecord> {
     let items = list.as_array().into_iter().flatten();
     let items = items.filter(|item| item.is_object());
     items.take(RECORDS_MAX).map(record).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn order_lookup_names_only_what_is_proven_to_be_the_customers_own() {
+        let member = |address: &str, group: &str| Member {
+            account: "web".to_owned(),
+            address: address.to_owned(),
+            group: group.to_owned(),
+            ..Member::default()
+        };
+        let mut profile = Profile::new("cus_1_a".to_owned(), 0);
+        profile.details.get_or_insert_default().external_id = "crm-7".to_owned();
+        profile.members = vec![
+            member("ann", "cus_1_a"),
+            member("ann-phone", "cus_1_a"),
+            member("stranger", ""),
+        ];
+        let body = |at: usize| own_request_body(&profile, &profile.members[at].identity());
+        let named = |body: String| {
+            ["cus_1_a", "crm-7", "ann-phone", "stranger"].map(|text| body.contains(text))
+        };
+        assert_eq!(named(body(0)), [true, true, true, false]);
+        assert_eq!(named(body(2)), [false, false, false, true]);
+    }
 }

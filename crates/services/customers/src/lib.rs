@@ -35,7 +35,7 @@ mod service_test;
 use std::sync::Arc;
 
 use requests::methods::Handlers;
-use service_kit::{Customers, Registry, ServiceContext};
+use service_kit::{Crm, Customers, Registry, ServiceContext};
 
 pub use import::{ImportBatch, split_import};
 
@@ -72,6 +72,8 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
     });
     let link: Arc<dyn Customers> = service.clone();
     context.links.customers.set(&link);
+    let link: Arc<dyn Crm> = service.clone();
+    context.links.crm.set(&link);
     let handlers = Handlers::new(&[
         codes::declare,
         crm::declare,

@@ -1,7 +1,9 @@
 //! Finds profiles through index keys: `w/WORD` for each word, and `t/TIME/ID` for the last change.
+//!
+//! Keys have the profile's own spelling. A search scans each equivalent spelling of its first word.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -13,6 +15,7 @@ use requests::methods::Handlers;
 use requests::{limits, normalize, validate};
 use service_kit::{Entity as _, Order, Page, Scan, group_name, principal};
 use tokio::time::timeout;
+use unicode_text::simplified;
 
 use crate::stored::Profile;
 use crate::{Service, v1};
@@ -23,6 +26,20 @@ const NAME_KEYS_MAX: usize = 10;
 /// The length of a word in an index key. Longer queries are compared with the profile.
 const KEY_CHARS_MAX: usize = 32;
 const CELL_TIMEOUT: Duration = Duration::from_secs(2);
+/// The most spellings that a search scans. If a word has more, only its start is looked up.
+const SPELLINGS_MAX: usize = 16;
+/// The two ways to write each German umlaut.
+const UMLAUTS: [[&str; 2]; 3] = [["ä", "ae"], ["ö", "oe"], ["ü", "ue"]];
+
+/// The traditional forms of each simplified Chinese character.
+static TRADITIONAL: LazyLock<BTreeMap<char, Vec<char>>> = LazyLock::new(|| {
+    let mut forms: BTreeMap<char, Vec<char>> = BTreeMap::new();
+    let characters = ('\u{3400}'..='\u{9fff}').chain('\u{20000}'..='\u{323af}');
+    for form in characters.filter(|it| simplified(*it) != *it) {
+        forms.entry(simplified(form)).or_default().push(form);
+    }
+    forms
+});
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
     handlers
@@ -36,6 +53,39 @@ fn is_unspaced(character: char) -> bool {
 
 fn fold(text: &str) -> String {
     normalize::tag(text).to_lowercase()
+}
+
+/// Returns the form that all spellings of a folded text share.
+fn canonical(text: &str) -> String {
+    let text = String::from_iter(text.chars().map(simplified));
+    (UMLAUTS.iter()).fold(text, |text, [umlaut, pair]| text.replace(umlaut, pair))
+}
+
+/// Returns sorted prefixes of index keys that together cover every spelling of a folded word.
+fn spelling_keys(word: &str) -> BTreeSet<String> {
+    let word = canonical(word);
+    let (mut spellings, mut rest) = (vec![String::new()], word.as_str());
+    while let Some(next) = rest.chars().next() {
+        let umlaut = UMLAUTS.iter().find(|[_, pair]| rest.starts_with(pair));
+        let mut forms = vec![umlaut.map_or_else(|| next.to_string(), |it| it[1].to_owned())];
+        rest = &rest[forms[0].len()..];
+        forms.extend(umlaut.map(|it| it[0].to_owned()));
+        if is_unspaced(next) {
+            forms.extend(
+                TRADITIONAL
+                    .get(&next)
+                    .into_iter()
+                    .flatten()
+                    .map(char::to_string),
+            );
+        }
+        if spellings.len() * forms.len() > SPELLINGS_MAX {
+            break;
+        }
+        let extend = |start: &String| Vec::from_iter(forms.iter().map(|it| format!("{start}{it}")));
+        spellings = spellings.iter().flat_map(extend).collect();
+    }
+    spellings.iter().map(|it| word_key(it)).collect()
 }
 
 /// Returns the texts whose prefixes find a profile, most important first.
@@ -82,29 +132,32 @@ pub(crate) fn index_keys(profile: &Profile) -> Vec<String> {
 
 /// Returns true if the query starts one of the profile's words, or each of its own words does.
 fn is_match(profile: &Profile, query: &str) -> bool {
-    let words = words(profile);
+    let words = Vec::from_iter(words(profile).iter().map(|word| canonical(word)));
     let starts = |part: &str| words.iter().any(|word| word.starts_with(part));
-    starts(query) || query.split(' ').all(starts)
+    let query = canonical(query);
+    starts(&query) || query.split(' ').all(starts)
 }
 
 impl Service {
-    /// Runs one scan for each cell, and adds the cells that do not respond to `missing`.
+    /// Runs scans, and returns each page with its cell and its scan's first key. Adds the cells that
+    /// do not respond to `missing`.
     async fn scan_cells(
         &self,
         scans: Vec<(u32, Scan)>,
         missing: &mut Vec<String>,
-    ) -> Vec<(u32, Page<Profile>)> {
+    ) -> Vec<((u32, String), Page<Profile>)> {
         let (mut cells, mut reads, mut pages) = (Vec::new(), Vec::new(), Vec::new());
         for (cell, scan) in scans {
-            cells.push(cell);
+            cells.push((cell, scan.start.clone()));
             reads.push(timeout(CELL_TIMEOUT, self.context.store.scan(cell, scan)));
         }
         for (cell, page) in cells.into_iter().zip(join_all(reads).await) {
             match page {
                 Ok(Ok(page)) => pages.push((cell, page)),
-                _ => missing.push(group_name(cell)),
+                _ => missing.push(group_name(cell.0)),
             }
         }
+        missing.dedup();
         pages
     }
 
@@ -146,16 +199,29 @@ impl Service {
                 .map_err(|_| field_invalid("page_token", "is not from this search"))?,
         };
         cursors.retain(|cell, _| cells.contains(cell));
-        let first = word_key(query.split(' ').next().unwrap_or_default());
-        let limit = (PAGE_SIZE / cursors.len().max(1)).max(1) as u32;
+        let keys = spelling_keys(query.split(' ').next().unwrap_or_default());
+        let limit = (PAGE_SIZE / cursors.len().max(1)).max(1);
         let mut scans = Vec::new();
         for (cell, cursor) in std::mem::take(&mut cursors) {
-            let mut scan = Scan::prefix(Profile::KIND, Order::IndexKey, &first);
-            (scan.cursor, scan.limit) = (cursor, limit);
-            scans.push((cell, scan));
+            for key in &keys {
+                let mut scan = Scan::prefix(Profile::KIND, Order::IndexKey, key);
+                (scan.cursor, scan.limit) = (cursor.clone(), limit as u32);
+                scans.push((cell, scan));
+            }
         }
-        let mut found = BTreeMap::new();
-        for (cell, page) in self.scan_cells(scans, &mut response.missing_cells).await {
+        let (mut found, mut taken) = (BTreeMap::new(), BTreeMap::<u32, usize>::new());
+        let pages = self.scan_cells(scans, &mut response.missing_cells).await;
+        // The keys are sorted, so one cursor serves all scans of a cell.
+        for ((cell, start), page) in pages {
+            let taken = taken.entry(cell).or_default();
+            if cursors.contains_key(&cell) {
+                continue;
+            }
+            *taken += page.items.len();
+            if *taken > limit {
+                cursors.insert(cell, start);
+                continue;
+            }
             if !page.next_cursor.is_empty() {
                 cursors.insert(cell, page.next_cursor);
             }

@@ -527,6 +527,33 @@ async fn search_finds_prefixes_and_chinese_names_and_pages_through_all_cells() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn spellings_of_a_name_find_each_other_across_pages() {
+    let it = Fixture::new();
+    let names = ["Müller", "Mueller", "Bauermüller", "張偉", "张伟", "Muller"];
+    let rows = (0..90).map(|n| format!("{},x{n}\n", names[n % names.len()]));
+    let rows = String::from_iter(rows);
+    it.import(&format!("name,identity.web-de\n{rows}")).await;
+    for (query, count) in [
+        ("MÜLL", 30),
+        ("mueller", 30),
+        ("bauermueller", 15),
+        ("张伟", 30),
+        ("偉", 30),
+    ] {
+        let (query, page_token) = (query.to_owned(), String::new());
+        let mut request = SearchCustomersRequest { query, page_token };
+        let first = it.call(request.clone()).await.unwrap();
+        let mut found = first.customers;
+        if !first.next_page_token.is_empty() {
+            request.page_token = first.next_page_token;
+            found.extend(it.call(request.clone()).await.unwrap().customers);
+        }
+        let ids = std::collections::BTreeSet::from_iter(found.iter().map(|it| &it.customer_id));
+        assert_eq!((found.len(), ids.len()), (count, count), "{request:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn erasure_can_be_repeated_after_a_cell_failed() {
     let it = Fixture::new();
     it.import(ANN).await;

@@ -1,21 +1,24 @@
-//! A conversation's tags and disposition, which are kept for as long as the archive keeps it.
+//! A conversation's tags, disposition and late notes, which last as long as the archive keeps it.
 //!
 //! Invariant: events contain no text that staff typed, so they name neither tags nor summaries.
 
-use proto_api::v1::{ConversationSummary, Refusal};
+use proto_api::v1::{ConversationState, ConversationSummary, ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::field_invalid;
+use requests::errors::{field_invalid, refusal};
 use requests::methods::Handlers;
 use requests::validate;
 use service_kit::{Entity, Event, Stored, Transaction, principal};
 
 use crate::access::locate;
-use crate::stored::Annotations;
+use crate::stored::{Annotations, LateNote};
 use crate::{DAY_MS, Desk, inbox, settings, v1};
 
 const TAGS_MAX: usize = 20;
 const TAG_BYTES_MAX: usize = 64;
 const SUMMARY_BYTES_MAX: usize = 4 * 1024;
+/// With [`NOTE_BYTES_MAX`], this keeps the annotations within the 256 KiB of a record.
+const NOTES_MAX: usize = 50;
+const NOTE_BYTES_MAX: usize = 4 * 1024;
 /// The days that are added to the archive's retention, which starts only when a conversation has
 /// ended and was evicted from memory.
 const RETENTION_MARGIN_DAYS: u64 = 7;
@@ -37,6 +40,9 @@ pub(crate) fn declare(handlers: &mut Handlers<Desk>) {
         .add::<v1::GetAnnotationsRequest>(|desk, request, call| Box::pin(get(desk, request, call)));
     handlers.add::<v1::TagConversationRequest>(|desk, request, call| {
         Box::pin(tag(desk, request, call))
+    });
+    handlers.add::<v1::AddLateNoteRequest>(|desk, request, call| {
+        Box::pin(add_late_note(desk, request, call))
     });
     handlers.add::<v1::SetDispositionRequest>(|desk, request, call| {
         Box::pin(set_disposition(desk, request, call))
@@ -77,16 +83,26 @@ async fn get(
     let consultations = inbox::consultations(desk, cell, &id);
     let (found, mut consultations) = futures::future::try_join(found, consultations).await?;
     let mut annotations = found.map(|found| found.value).unwrap_or_default();
-    let has_text = !annotations.summary.is_empty() || !consultations.is_empty();
+    let has_text = !annotations.summary.is_empty()
+        || !annotations.late_notes.is_empty()
+        || !consultations.is_empty();
     if has_text && !desk.may_read_text(&conversation, call).await? {
         annotations.summary.clear();
+        annotations.late_notes.clear();
         consultations.clear();
     }
+    let note = |note: LateNote| v1::LateNote {
+        author: note.author,
+        author_display_name: note.author_display_name,
+        text: note.text,
+        wall_ms: note.wall_ms,
+    };
     Ok(v1::GetAnnotationsResponse {
         tags: annotations.tags,
         disposition: annotations.disposition,
         summary: annotations.summary,
         consultations,
+        late_notes: annotations.late_notes.into_iter().map(note).collect(),
     })
 }
 
@@ -121,6 +137,44 @@ async fn tag(
             writes.event(event("conversation.tagged", conversation, call)?);
         }
         Ok((writes, v1::TagConversationResponse { tags }))
+    };
+    store.write(call, (cell, &request.request_id), rule).await
+}
+
+async fn add_late_note(
+    desk: &Desk,
+    request: &v1::AddLateNoteRequest,
+    call: &ForwardCall,
+) -> Result<v1::AddLateNoteResponse, Refusal> {
+    use ConversationState::{Abandoned, Closed};
+    let (cell, id) = locate(&request.conversation_id)?;
+    validate::max_bytes("text", &request.text, NOTE_BYTES_MAX)?;
+    validate::text(&request.text)?;
+    let (store, author) = (&desk.context.store, principal(call)?);
+    let rule = || async {
+        let conversation = desk.managed(&id, call).await?;
+        if !matches!(conversation.state(), Closed | Abandoned) {
+            let message = "the conversation has not ended; add the note to its transcript";
+            return Err(refusal(ErrorReason::NotAllowed, message));
+        }
+        let found = store.get::<Annotations>(cell, &id).await?;
+        let mut annotations = renewed(desk, &conversation, found.as_ref());
+        if annotations.late_notes.len() >= NOTES_MAX {
+            let message = format!("the conversation already has {NOTES_MAX} late notes");
+            return Err(refusal(ErrorReason::NotAllowed, message));
+        }
+        annotations.late_notes.push(LateNote {
+            author: author.name.clone(),
+            author_display_name: match author.display_name.is_empty() {
+                true => author.name.clone(),
+                false => author.display_name.clone(),
+            },
+            text: request.text.clone(),
+            wall_ms: desk.now_ms(),
+        });
+        let mut writes = Transaction::default();
+        writes.create_or_update(found.as_ref(), &annotations);
+        Ok((writes, v1::AddLateNoteResponse {}))
     };
     store.write(call, (cell, &request.request_id), rule).await
 }

@@ -4,7 +4,7 @@
 //! | --- | --- | --- |
 //! | `settings` | Dispositions, not-ready reasons and suggested tags. | the control group |
 //! | `replies` | Shared and personal canned replies. | the control group |
-//! | `annotations` | A conversation's tags and disposition. | its cell |
+//! | `annotations` | A conversation's tags, disposition and late notes. | its cell |
 //! | `inbox` | Mentions and consultations. | the conversation's cell |
 //! | `directory` | Colleagues, queues and sites. | a short-lived cache |
 //!

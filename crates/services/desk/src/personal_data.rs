@@ -52,9 +52,10 @@ impl PersonalData for DeskData {
         let mut exported = Vec::new();
         for found in self.read(subject).await? {
             if let Some(it) = found.annotations {
+                let notes = Vec::from_iter(it.late_notes.iter().map(|note| &note.text));
                 let value = json!({
                     "conversationId": it.conversation_id, "tags": it.tags,
-                    "disposition": it.disposition, "summary": it.summary,
+                    "disposition": it.disposition, "summary": it.summary, "lateNotes": notes,
                 });
                 exported.push((Annotations::KIND, value));
             }

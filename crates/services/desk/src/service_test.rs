@@ -20,6 +20,7 @@ use crate::stored::Grant;
 use crate::v1::*;
 
 const ID: &str = "c1-7";
+const ENDED: &str = "c1-6";
 /// The agent who has the conversation.
 const OWNER: &str = "li-wei";
 const COLLEAGUE: &str = "wang-fang";
@@ -49,13 +50,19 @@ async fn get_transcript(
 /// Shows the conversation to those who may read its transcript, and to its former agent.
 async fn get_conversation(
     store: &Store,
+    id: &str,
     call: &ForwardCall,
 ) -> Result<engine::GetConversationResponse, Refusal> {
     if service_kit::principal(call)?.name != FORMER {
         get_transcript(store, call).await?;
     }
+    let is_ended = id == ENDED;
     let conversation = engine::ConversationSummary {
-        conversation_id: ID.to_owned(),
+        conversation_id: if is_ended { ENDED } else { ID }.to_owned(),
+        state: match is_ended {
+            true => engine::ConversationState::Closed.into(),
+            false => 0,
+        },
         queue: "travel-en".to_owned(),
         agent: OWNER.to_owned(),
         ..Default::default()
@@ -87,8 +94,8 @@ async fn list_agents(store: &Store) -> Result<engine::ListAgentsResponse, Refusa
 }
 
 fn declare_engine(handlers: &mut Handlers<Store>) {
-    handlers.add::<engine::GetConversationRequest>(|store, _, call| {
-        Box::pin(get_conversation(store, call))
+    handlers.add::<engine::GetConversationRequest>(|store, request, call| {
+        Box::pin(get_conversation(store, &request.conversation_id, call))
     });
     handlers.add::<engine::SupervisorServiceGetTranscriptRequest>(|store, _, call| {
         Box::pin(get_transcript(store, call))
@@ -486,4 +493,37 @@ async fn former_agent_cannot_tag_or_read_the_next_agents_text() {
     assert_eq!(tagged.unwrap_err().reason(), ErrorReason::PermissionDenied);
     let consulted = desk.ok(COLLEAGUE, annotations()).await;
     assert_eq!(consulted.summary, "private summary");
+}
+
+#[tokio::test(start_paused = true)]
+async fn ended_conversation_takes_fifty_late_notes_that_only_its_readers_see() {
+    let desk = Fixture::start();
+    let note = |number: usize, id: &str, text: &str| AddLateNoteRequest {
+        request_id: number.to_string(),
+        conversation_id: id.to_owned(),
+        text: text.to_owned(),
+    };
+    let longest = "x".repeat(4_096);
+    for number in [0].into_iter().chain(0..50) {
+        desk.ok(OWNER, note(number, ENDED, &longest)).await;
+    }
+    for (user, id, text, reason) in [
+        ("sue", ENDED, "One more", ErrorReason::NotAllowed),
+        ("sue", ID, "Too early", ErrorReason::NotAllowed),
+        ("sue", ENDED, " ", ErrorReason::MessageEmpty),
+        (COLLEAGUE, ENDED, "Hi", ErrorReason::ConversationNotFound),
+    ] {
+        assert_eq!(desk.refused(user, note(50, id, text)).await, reason);
+    }
+    let read = GetAnnotationsRequest {
+        conversation_id: ENDED.to_owned(),
+    };
+    let notes = desk.ok("sue", read.clone()).await.late_notes;
+    assert_eq!((notes.len(), notes[0].author.as_str()), (50, OWNER));
+    let former = Principal {
+        name: FORMER.to_owned(),
+        agent: FORMER.to_owned(),
+        ..STAFF.principal(OWNER)
+    };
+    assert_eq!(desk.call_as(former, read).await.unwrap().late_notes, []);
 }

@@ -1,6 +1,29 @@
-//! Skeleton.
+//! Full-text search of records and transcripts.
+//!
+//! Indexes are local and derived. A node has them only for the cells of which it has a replica, so
+//! they follow residency, and it asks another node about the other cells. A hit is only an ID. The
+//! caller reads the object and checks access, so a stale index never reveals anything.
+//!
+//! `record_index` indexes the records of each [`service_kit::SearchSource`] in memory, and
+//! `transcript_index` indexes conversations. `indexes` runs both and replaces a damaged index,
+//! `lookup` finds a node that can answer, and `handlers` serves `SearchTranscripts`.
 
-use service_kit::{Registry, ServiceContext};
+mod cells;
+mod handlers;
+mod indexes;
+mod lookup;
+mod model;
+mod record_index;
+#[cfg(test)]
+mod service_test;
+mod transcript_index;
+
+use std::sync::Arc;
+
+use requests::methods::Handlers;
+use service_kit::{PeerHandler, Registry, Search, ServiceContext};
+
+pub use cells::{ArchivePage, Cells, Conversation, Conversations, Heading, Position, Retained};
 
 /// The service's public API.
 #[allow(missing_docs, clippy::all, reason = "generated code")]
@@ -8,7 +31,34 @@ pub mod v1 {
     include!(concat!(env!("OUT_DIR"), "/antiphon.search.v1.rs"));
 }
 
+#[allow(clippy::all, reason = "generated code")]
+mod stored {
+    include!(concat!(env!("OUT_DIR"), "/antiphon.search.store.v1.rs"));
+}
+
+struct Service {
+    context: ServiceContext,
+    cells: Arc<dyn Cells>,
+    indexes: Arc<indexes::Indexes>,
+}
+
 /// Adds the service to a node.
-pub fn register(_context: &ServiceContext, registry: &mut Registry) {
+pub fn register(context: &ServiceContext, registry: &mut Registry, cells: Arc<dyn Cells>) {
+    let service = start(context, cells);
     registry.methods.add_schema(&v1::SCHEMA);
+    let handlers = Handlers::new(&[handlers::declare]);
+    registry.methods.add_local(handlers, service);
+}
+
+fn start(context: &ServiceContext, cells: Arc<dyn Cells>) -> Arc<Service> {
+    let service = Arc::new(Service {
+        indexes: indexes::Indexes::start(context, cells.clone()),
+        context: context.clone(),
+        cells,
+    });
+    let (search, peer): (Arc<dyn Search>, Arc<dyn PeerHandler>) =
+        (service.clone(), service.clone());
+    context.links.search.set(&search);
+    context.peers.serve(lookup::METHOD, &peer);
+    service
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use address_guard::Guard;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures::future::{join, join_all};
@@ -21,7 +22,6 @@ use tokio::sync::Semaphore;
 
 use crate::event;
 use crate::feed::GROUP_WAIT;
-use crate::guard::Guard;
 use crate::model::{ENDPOINTS_MAX, State};
 use crate::sender::{Outcome, Sender, Target};
 use crate::stored::{Delivery, Endpoint, RemovedEndpoint};

@@ -11,7 +11,7 @@
 //! | `event` | Event types, filters and the CloudEvents format. |
 //! | `handlers`, `feed` | `WebhookService` and `EventService`. |
 //! | `worker`, `timers` | Creating, sending and cleaning up deliveries. |
-//! | `sender`, `guard` | Signed HTTP requests, and the addresses that they may go to. |
+//! | `sender` | Signed HTTP requests to the addresses that `address-guard` allows. |
 //!
 //! Invariant: a URL can contain a secret, so it is stored encrypted and appears in no log, error or
 //! response. Only its origin does.
@@ -20,7 +20,6 @@ mod event;
 mod feed;
 #[cfg(test)]
 mod feed_test;
-mod guard;
 mod handlers;
 mod metrics;
 mod model;
@@ -33,13 +32,13 @@ mod worker;
 use std::io;
 use std::sync::Arc;
 
+use address_guard::Guard;
 use requests::methods::Handlers;
 use service_kit::{Registry, ServiceContext};
 
 pub use event::cloud_event;
 pub use metrics::METRICS;
 
-use crate::guard::Guard;
 use crate::handlers::Service;
 use crate::metrics::Metrics;
 use crate::sender::{HttpSender, Sender};

@@ -6,6 +6,7 @@
 use std::io;
 use std::time::Duration;
 
+use address_guard::Guard;
 use outbound::http::{parse_retry_after, root_cause};
 use outbound::signing;
 use platform::{Env, Random};
@@ -14,8 +15,6 @@ use requests::errors::internal;
 use reqwest::header::{CONTENT_TYPE, RETRY_AFTER};
 use service_kit::{SealedValue, Vault};
 use tokio::sync::OnceCell;
-
-use crate::guard::Guard;
 
 const KEY_BYTES: usize = 32;
 /// How much of a response is read so that its connection can be reused.

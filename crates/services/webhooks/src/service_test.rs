@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
+use address_guard::Guard;
 use config::Config;
 use parking_lot::Mutex;
 use platform::WallClock as _;
@@ -16,7 +17,6 @@ use requests::methods::{Dispatch, MethodTable};
 use service_kit::testing::{MemoryStore, admin_call, context};
 use service_kit::{Entity, Registry, Runner};
 
-use crate::guard::Guard;
 use crate::model::{ATTEMPTS_MAX, ENDPOINTS_MAX};
 use crate::sender::{Outcome, Sender, Target};
 use crate::stored::Delivery;

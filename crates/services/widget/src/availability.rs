@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto_api::v1::{ListQueuesRequest, ListQueuesResponse, QueueView, Refusal};
+use records::Key;
+use requests::bot_records::BOT_ACCOUNT;
 use service_kit::ApiClient;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
@@ -45,7 +47,9 @@ impl Widgets {
         request: &GetWidgetRequest,
     ) -> Result<GetWidgetResponse, Refusal> {
         let (account, settings) = self.enabled(&request.account)?;
+        let control = self.context.store.local_control().0;
         let mut response = GetWidgetResponse {
+            bot_available: (control.get(&Key::new(BOT_ACCOUNT, &request.account))).is_some(),
             appearance: Some(settings.appearance.unwrap_or_default()),
             site: account.site.to_string(),
             ..GetWidgetResponse::default()
@@ -58,6 +62,8 @@ impl Widgets {
             if availability == Availability::Online {
                 response.wait_estimate = queue.estimated_wait;
             }
+            // A paused queue accepts no conversations, even for a bot.
+            response.bot_available &= !queue.paused;
             if queue.out_of_hours {
                 response.opens_wall_ms = queue.hours_change_wall_ms;
             }

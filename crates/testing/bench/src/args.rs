@@ -30,8 +30,12 @@ pub enum BenchCommand {
     Backup(BenchBackupArgs),
     /// Measure the resource use of an idle three-site cluster (`dev --headless --no-demo`).
     Idle(BenchIdleArgs),
+    /// Measure the latency of a search in the knowledge base, without servers.
+    Articles(BenchArticlesArgs),
     /// Measure the memory use and read latency of one record store, without servers.
     Records(BenchRecordsArgs),
+    /// Measure the latency of a ticket view and of a ticket search, without servers.
+    Tickets(BenchTicketsArgs),
     /// Compare routing across four sites with a single pooled site.
     ///
     /// Reports wait times, abandonment and fairness, using simulated time.
@@ -58,10 +62,30 @@ pub struct BenchMessagesArgs {
 }
 
 #[derive(Debug, Args)]
+pub struct BenchArticlesArgs {
+    /// Number of articles, each with 200 words and 10 sample questions.
+    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=20_000))]
+    pub articles: u32,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    pub output: OutputFormat,
+}
+
+#[derive(Debug, Args)]
 pub struct BenchRecordsArgs {
     /// Number of records, each with a 500-byte value and one index key.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(100..=10_000_000))]
     pub records: u32,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    pub output: OutputFormat,
+}
+
+#[derive(Debug, Args)]
+pub struct BenchTicketsArgs {
+    /// Number of tickets, each with a description of 25 words.
+    #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1_000..=10_000_000))]
+    pub tickets: u32,
     /// Output format.
     #[arg(long, value_enum, default_value_t)]
     pub output: OutputFormat,

@@ -18,6 +18,7 @@
 
 mod archive;
 mod args;
+mod articles;
 mod backup;
 mod closed_loop;
 mod failover;
@@ -28,6 +29,7 @@ mod record_store;
 mod routing;
 mod setup;
 mod streams;
+mod ticket_lists;
 mod usage;
 
 use std::io::Write as _;
@@ -84,8 +86,13 @@ fn run(cli: Cli) -> anyhow::Result<()> {
             let report = on_one_thread(async |_| idle::run(&server()?, &args).await)?;
             print(&report, args.output, |report| vec![report.summary()])
         }
+        BenchCommand::Articles(args) => print(&articles::run(&args)?, args.output, articles::lines),
         BenchCommand::Records(args) => {
             print(&record_store::run(&args)?, args.output, record_store::lines)
+        }
+        BenchCommand::Tickets(args) => {
+            let report = on_one_thread(async |_| ticket_lists::run(&args).await)?;
+            print(&report, args.output, ticket_lists::lines)
         }
         BenchCommand::Routing(args) => print(&routing::run(&args)?, args.output, routing::lines),
     }

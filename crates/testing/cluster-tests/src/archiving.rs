@@ -145,11 +145,14 @@ async fn archived_conversation_is_readable_searchable_and_repairable() {
     let sequence = send_and_close(&client, &sent).await;
     assert_searchable_during_eviction(&client, &id).await;
     let left = evicted(&dev, &id).await;
+    let found = crate::search_stories::found(&client, "orders").await;
+    assert_eq!(found, [format!("{id} where is my order?")]);
     assert_counted_in_daily_report(&env, &dev).await;
     assert_readable_and_idempotent(&env, &dev, (&id, &sent, sequence)).await;
     assert_linked_and_searchable(&env, &dev, &id).await;
     assert_corrupt_record_found_on_peer(&env, &dev, &id).await;
     assert_repaired(&dev, left).await;
+    crate::surveys_stories::assert_accepts_late_additions(&client, &id).await;
     dev.shutdown().await;
 }
 

@@ -1,4 +1,4 @@
-//! Arguments of `antiphon canned-reply`, `antiphon conversation tag` and `antiphon team-chat`.
+//! Arguments of `antiphon canned-reply`, `antiphon conversation tag` and `note`, and `antiphon team-chat`.
 
 use clap::{Args, Subcommand};
 use cli_core::args::{ConnectionArgs, IdempotencyArgs};
@@ -56,6 +56,19 @@ pub struct TagArgs {
     /// A tag to remove. Repeatable.
     #[arg(long, value_name = "TAG")]
     pub(crate) remove: Vec<String>,
+    #[command(flatten)]
+    pub(crate) idempotency: IdempotencyArgs,
+    #[command(flatten)]
+    pub(crate) conn: ConnectionArgs,
+}
+
+/// Arguments of `antiphon conversation note`.
+#[derive(Debug, Args)]
+pub struct NoteArgs {
+    /// Conversation ID.
+    pub(crate) id: String,
+    /// The note to add. Without it, the notes are only printed.
+    pub(crate) text: Option<String>,
     #[command(flatten)]
     pub(crate) idempotency: IdempotencyArgs,
     #[command(flatten)]

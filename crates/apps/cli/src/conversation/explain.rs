@@ -75,6 +75,7 @@ fn describe_state(
         _ if entry.quarantined => {
             format!("Quarantined for {since}, waiting for a supervisor.")
         }
+        ConversationState::Bot => format!("With the bot for {since}, and not in a queue yet."),
         ConversationState::Queued => format!(
             "Waiting in queue {queue} at position {} of {} for {since}.",
             entry.position, explanation.queue_depth

@@ -13,7 +13,7 @@ import { hasRole, me } from "./session.js";
 
 /**
  * @typedef {object} Screen
- * @property {"desk" | "team" | "customers" | "conversations" | "wallboard" | "incidents" | "cluster" | "settings"} name The first segment of its path.
+ * @property {"desk" | "tickets" | "team" | "customers" | "knowledge" | "conversations" | "wallboard" | "surveys" | "incidents" | "search" | "cluster" | "settings"} name The first segment of its path.
  * @property {import("../components/icon.js").IconName} icon
  * @property {"ROLE_AGENT" | "ROLE_SUPERVISOR" | "ROLE_ADMIN"} role The lowest role that may open it.
  * @property {() => Promise<ScreenModule>} load
@@ -22,11 +22,15 @@ import { hasRole, me } from "./session.js";
 /** @type {Screen[]} */
 export const SCREENS = [
   { name: "desk", icon: "headset", role: "ROLE_AGENT", load: () => import("../desk/index.js") },
+  { name: "tickets", icon: "ticket", role: "ROLE_AGENT", load: () => import("../tickets/index.js") },
   { name: "team", icon: "users", role: "ROLE_AGENT", load: () => import("../team/index.js") },
   { name: "customers", icon: "contact", role: "ROLE_AGENT", load: () => import("../customers/index.js") },
+  { name: "knowledge", icon: "book-open", role: "ROLE_AGENT", load: () => import("../knowledge/index.js") },
   { name: "conversations", icon: "messages-square", role: "ROLE_SUPERVISOR", load: () => import("../conversations/index.js") },
   { name: "wallboard", icon: "layout-dashboard", role: "ROLE_SUPERVISOR", load: () => import("../wallboard/index.js") },
+  { name: "surveys", icon: "star", role: "ROLE_SUPERVISOR", load: () => import("../surveys/index.js") },
   { name: "incidents", icon: "siren", role: "ROLE_AGENT", load: () => import("../incidents/index.js") },
+  { name: "search", icon: "search", role: "ROLE_AGENT", load: () => import("../search/index.js") },
   { name: "cluster", icon: "server", role: "ROLE_ADMIN", load: () => import("../cluster/index.js") },
   { name: "settings", icon: "settings", role: "ROLE_AGENT", load: () => import("../settings/index.js") },
 ];

@@ -7,6 +7,7 @@ export const t = translator({
   agentDisconnected: { en: "agent disconnected", de: "Verbindung zum Agenten getrennt", "zh-Hans": "客服已断开连接", "zh-Hant": "客服已中斷連線" },
   agentLoggedOut: { en: "agent signed out", de: "Agent abgemeldet", "zh-Hans": "客服已退出登录", "zh-Hant": "客服已登出" },
   automatic: { en: "Automatic message", de: "Automatische Nachricht", "zh-Hans": "自动消息", "zh-Hant": "自動訊息" },
+  bot: { en: "Bot", de: "Bot", "zh-Hans": "机器人", "zh-Hant": "機器人" },
   byAgent: { en: "by the agent", de: "durch den Agenten", "zh-Hans": "客服操作", "zh-Hant": "客服操作" },
   bySupervisor: { en: "by a supervisor", de: "durch die Teamleitung", "zh-Hans": "主管操作", "zh-Hant": "主管操作" },
   channelBack: { en: "{channel} is back.", de: "{channel} ist wieder verfügbar.", "zh-Hans": "{channel} 已恢复。", "zh-Hant": "{channel} 已恢復。" },

@@ -12,9 +12,11 @@ import { t } from "./transcript-messages.js";
 
 /** @typedef {api.TranscriptItem | api.InternalNote | channels.RouteChange} Entry */
 /** @typedef {{requestId: string, text: string, files?: api.Attachment[], isNote: boolean, author: string}} Unsent */
+/** What staff read instead of a message. `caption` introduces the message's own text. @typedef {{text: string, lang: string, caption: string}} Reading */
 /**
  * What the rows of one transcript share.
- * @typedef {{conversationId: string, lang: string, foldsQuotes: boolean, readSequence?: number, delivery?: channels.GetDeliveryResponse}} Context
+ * @typedef {{conversationId: string, lang: string, foldsQuotes: boolean, readSequence?: number, delivery?: channels.GetDeliveryResponse,
+ *   readings?: Map<Int64, Reading>}} Context
  */
 
 /** A longer text is folded, so that it does not push the rest of the conversation out of view. */
@@ -54,6 +56,7 @@ const REASONS = new Map(/** @type {const} */ ([
 
 /** @param {api.Author | undefined} author */
 function nameOf(author) {
+  if (author?.kind === "KIND_BOT") return t("bot");
   if (author?.kind === "KIND_SUPERVISOR" && author.name) return staffName(author.name);
   return author?.displayName || (author?.kind === "KIND_CUSTOMER" ? t("customer") : author?.name) || t("system");
 }
@@ -102,19 +105,20 @@ function Quote({ text, lang }) {
 /**
  * @param {{
  *   name: string, text: string, lang: string, kind?: api.Author_Kind, wallMs?: Int64, conversationId?: string,
- *   files?: api.Attachment[], foldsQuotes?: boolean, state?: import("./delivery.js").State, failure?: string,
+ *   files?: api.Attachment[], foldsQuotes?: boolean, state?: import("./delivery.js").State, failure?: string, reading?: Reading,
  * }} props
  */
-function MessageRow({ name, text, lang, kind, wallMs, conversationId, files = [], foldsQuotes, state, failure }) {
+function MessageRow({ name, text, lang, kind, wallMs, conversationId, files = [], foldsQuotes, state, failure, reading }) {
   const isAutomatic = kind === "KIND_SYSTEM" || kind === "KIND_BOT";
-  const caption = isAutomatic ? t("automatic") : kind === "KIND_SUPERVISOR" ? supervisorCaption(name) : "";
+  const caption = isAutomatic ? t(kind === "KIND_BOT" ? "bot" : "automatic") : kind === "KIND_SUPERVISOR" ? supervisorCaption(name) : "";
   const { own, quote } = foldsQuotes ? splitQuote(text) : { own: text, quote: "" };
   const classes = [kind !== "KIND_CUSTOMER" && "out", isAutomatic && "automatic", state === "failed" && "failed"];
   return html`<div class="msg ${classes.filter(Boolean).join(" ")}">
-    ${isAutomatic ? html`<span class="avatar s violet">${icon("zap", "xs")}</span>` : html`<${Avatar} name=${name} size="s" />`}
-    <div class="bubble ${files.length > 0 || quote || failure ? "stacked" : ""}">
+    ${isAutomatic ? html`<span class="avatar s violet">${icon(kind === "KIND_BOT" ? "bot" : "zap", "xs")}</span>` : html`<${Avatar} name=${name} size="s" />`}
+    <div class="bubble ${files.length > 0 || quote || failure || reading ? "stacked" : ""}">
       ${caption ? html`<p class="caption clip">${caption}</p>` : html`<span class="sr">${plain(name)}: </span>`}
-      ${own && html`<${FoldedText} text=${own} lang=${lang} />`}
+      ${own && html`<${FoldedText} text=${reading?.text ?? own} lang=${reading?.lang ?? lang} />`}
+      ${reading && html`<div class="original"><b>${reading.caption} </b><${FoldedText} text=${own} lang=${lang} /></div>`}
       ${files.length > 0 && html`<${Attachments} conversationId=${conversationId} files=${files} />`}
       ${quote && html`<${Quote} text=${quote} lang=${lang} />`}
       <span class="stamp">${wallMs && timestamp(wallMs)} ${state && [icon(DELIVERY_ICONS[state], "xs"), t(state)]}</span>
@@ -159,7 +163,7 @@ function RouteRow({ text, isFailover, wallMs }) {
  * Rows take only values that keep their identity, so a row whose properties are unchanged is not rendered again.
  * @param {Entry} entry @param {Context} context
  */
-export function row(entry, { conversationId, lang, foldsQuotes, readSequence, delivery }) {
+export function row(entry, { conversationId, lang, foldsQuotes, readSequence, delivery, readings }) {
   const shared = { lang, wallMs: entry.wallMs };
   if ("cause" in entry) {
     return html`<${RouteRow} key="r${entry.wallMs} ${entry.to?.account}" text=${routeChangeText(entry)} wallMs=${entry.wallMs}
@@ -177,7 +181,7 @@ export function row(entry, { conversationId, lang, foldsQuotes, readSequence, de
   const { author, text, requestId, attachments } = message;
   const details = author?.kind === "KIND_CUSTOMER" ? { foldsQuotes } : statusOf(entry, delivery, readSequence);
   return html`<${MessageRow} key="${author?.kind} ${requestId || sequence}" name=${nameOf(author)} kind=${author?.kind} text=${text}
-    conversationId=${conversationId} files=${attachments} ...${details} ...${shared} />`;
+    conversationId=${conversationId} files=${attachments} reading=${readings?.get(sequence)} ...${details} ...${shared} />`;
 }
 
 /**

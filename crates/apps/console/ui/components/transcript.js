@@ -27,9 +27,10 @@ function interleave(entries) {
  * @param {{
  *   conversation: api.ConversationSummary, items: api.TranscriptItem[], notes: api.InternalNote[],
  *   unsent?: Unsent[], readSequence?: number, typing?: string, delivery?: channels.GetDeliveryResponse,
+ *   readings?: Map<Int64, import("./transcript-rows.js").Reading>,
  * }} props `readSequence` is how far the customer has read, and `typing` names the participant who is typing.
  */
-export function Transcript({ conversation, items, notes, unsent = [], readSequence, typing, delivery }) {
+export function Transcript({ conversation, items, notes, unsent = [], readSequence, typing, delivery, readings }) {
   const entries = useMemo(() => interleave([...items, ...notes, ...(delivery?.changes ?? [])]), [items, notes, delivery]);
   const log = useRef(/** @type {HTMLElement | null} */ (null));
   // While the reader has scrolled up, this is the index of the first rendered entry, which then stays in place.
@@ -79,7 +80,7 @@ export function Transcript({ conversation, items, notes, unsent = [], readSequen
   const answered = Number(items.findLast(({ message }) => message?.author?.kind === "KIND_CUSTOMER")?.sequence ?? 0);
   const read = readSequence === undefined ? undefined : Math.max(readSequence, answered);
   const { conversationId, language: lang, asynchronous: foldsQuotes } = conversation;
-  const context = { conversationId, lang, foldsQuotes, readSequence: read, delivery };
+  const context = { conversationId, lang, foldsQuotes, readSequence: read, delivery, readings };
   const rows = [...entries.slice(start).map((entry) => row(entry, context)), ...unsent.map((it) => unsentRow(it, context))];
   return html`<div class="transcript">
     <div ref=${log} class="scroll" role="log" aria-label=${t("transcript")} tabindex="0" onScroll=${onScroll}>

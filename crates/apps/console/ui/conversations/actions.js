@@ -19,7 +19,7 @@ import { DestinationFields } from "./targets.js";
 
 /**
  * @typedef {object} Action
- * @property {"takeOver" | "assign" | "transfer" | "requeue" | "release" | "close"} name The prefix of its texts.
+ * @property {"takeOver" | "assign" | "transfer" | "requeue" | "release" | "handOff" | "close"} name The prefix of its texts.
  * @property {import("../components/icon.js").IconName} icon
  * @property {(conversation: api.ConversationSummary) => boolean} applies
  * @property {Kind[]} [kinds] The kinds of destination, if it needs one.
@@ -27,7 +27,9 @@ import { DestinationFields } from "./targets.js";
  */
 
 /** @param {api.ConversationSummary} conversation */
-const isMovable = (conversation) => isLive(conversation) && !conversation.quarantined;
+const isWithBot = ({ state }) => state === "CONVERSATION_STATE_BOT";
+/** @param {api.ConversationSummary} conversation */
+const isMovable = (conversation) => isLive(conversation) && !conversation.quarantined && !isWithBot(conversation);
 
 /** The first action that applies gets a button, and the others go into a menu. @type {Action[]} */
 const ACTIONS = [
@@ -36,6 +38,12 @@ const ACTIONS = [
     icon: "shield-check",
     applies: ({ quarantined }) => quarantined,
     run: (request) => connection.call("SupervisorService/UnquarantineConversation", request),
+  },
+  {
+    name: "handOff",
+    icon: "users",
+    applies: (conversation) => isWithBot(conversation) && !conversation.quarantined,
+    run: ({ conversationId }) => connection.call("BotService/HandOffConversation", { conversationId }),
   },
   {
     name: "assign",
@@ -87,7 +95,7 @@ function ActionDialog({ action: { name, kinds, run }, conversation, onDone, onCl
   return html`<${Dialog} title=${t(`${name}Title`)} description=${t(`${name}Text`, { customer: customerName(conversation), queue })}
     submitLabel=${t(name)} danger=${name === "close"} disabled=${kinds && !destination.target} onSubmit=${submit} onClose=${onClose}>
     ${kinds && html`<${DestinationFields} kinds=${kinds} queue=${queue} destination=${destination} onChange=${setDestination} />`}
-    <${ReasonField} hint=${t("reasonHint")} />
+    ${name !== "handOff" && html`<${ReasonField} hint=${t("reasonHint")} />`}
   <//>`;
 }
 

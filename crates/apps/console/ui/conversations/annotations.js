@@ -1,4 +1,4 @@
-// What staff have added to a conversation: its tags and its disposition.
+// What staff have added to a conversation: its tags, its disposition and its late notes.
 
 import { hasRole, me } from "../app/session.js";
 import { icon } from "../components/icon.js";
@@ -9,6 +9,7 @@ import { connection, newId } from "../lib/connection.js";
 import { isSendKey, useAction, useQuery } from "../lib/hooks.js";
 import { html, useId, useRef } from "../lib/preact.js";
 import { t } from "./messages.js";
+import { LateNotes } from "./outcome.js";
 import { Section, sectionBody } from "./section.js";
 import { hasEnded } from "./summary.js";
 
@@ -61,7 +62,7 @@ export function Annotations({ conversation }) {
   const mayTag = hasRole("ROLE_SUPERVISOR") || (!!agent && agent === me().agent && state !== "CONVERSATION_STATE_OFFERED");
   const load = (/** @type {AbortSignal} */ signal) => connection.call("DeskService/GetAnnotations", { conversationId }, { signal });
   const query = useQuery(load, [conversationId], hasEnded(conversation) ? 0 : POLL_MS);
-  const { disposition = "", summary = "", tags = [] } = query.data ?? {};
+  const { disposition = "", summary = "", tags = [], lateNotes = [] } = query.data ?? {};
   const label = choiceLabel(settings.value?.dispositions.find(({ code }) => code === disposition) ?? { code: disposition, label: "" });
   return html`${disposition && html`<${Section} title=${t("disposition")} aside=${html`<span class="chip"><span class="clip">${plain(label)}</span></span>`}>
       ${summary && html`<p class="soft"><${MessageText} text=${summary} /></p>`}
@@ -69,5 +70,6 @@ export function Annotations({ conversation }) {
     ${(mayTag || tags.length > 0) && html`<${Section} key="tags" title=${t("tags")}>
       ${sectionBody(query, () => mayTag ? html`<${Tags} conversationId=${conversationId} tags=${tags}
         suggested=${settings.value?.suggestedTags ?? []} onChange=${query.reload} />` : readOnlyTags(tags))}
-    <//>`}`;
+    <//>`}
+    <${LateNotes} conversationId=${conversationId} notes=${lateNotes} mayAdd=${mayTag && hasEnded(conversation)} onChange=${query.reload} />`;
 }

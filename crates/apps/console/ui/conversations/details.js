@@ -1,24 +1,27 @@
-// The panel beside a conversation: who the customer is, and how the conversation was routed.
+// The panel beside a conversation: who the customer is, which articles may help, and how the conversation was routed.
 
 import { icon } from "../components/icon.js";
 import { Tabs } from "../components/menu.js";
 import { Avatar, MessageText, plain } from "../components/text.js";
-import { FoldedText } from "../components/transcript.js";
 import { CrmRecords } from "../customers/crm.js";
 import { EarlierConversations } from "../customers/history.js";
 import { Identities } from "../customers/identities.js";
 import { t as customers } from "../customers/messages.js";
 import { Labels, customFacts, profilePath } from "../customers/summary.js";
+import { Articles, useSuggestedArticles } from "../knowledge/desk.js";
+import { t as knowledge } from "../knowledge/messages.js";
 import { connection } from "../lib/connection.js";
 import { dateTime } from "../lib/format.js";
 import { useQuery, useTick } from "../lib/hooks.js";
 import { html, signal } from "../lib/preact.js";
+import { CustomerTickets } from "../tickets/customer.js";
 import { Annotations } from "./annotations.js";
 import { fact, localTime } from "./facts.js";
 import { t } from "./messages.js";
+import { Rating } from "./outcome.js";
 import { Routing } from "./routing.js";
 import { Section, sectionBody } from "./section.js";
-import { Score, customerName, hasEnded, isAnonymous, languageName } from "./summary.js";
+import { customerName, hasEnded, isAnonymous, languageName } from "./summary.js";
 
 /** The widget stores the visitor's details after it opens the conversation, so the first read can miss them. */
 const VISITOR_POLL_MS = 10_000;
@@ -83,31 +86,33 @@ function Visitor({ conversation }) {
 
 /** @param {{conversation: api.ConversationSummary}} props */
 function Customer({ conversation }) {
-  const { conversationId, score, ratingComment, language } = conversation;
+  const { conversationId } = conversation;
   const load = (/** @type {AbortSignal} */ signal) => connection.call("CustomerService/GetCustomer", { conversationId }, { signal });
   const query = useQuery(load, [conversationId], hasEnded(conversation) ? 0 : PROFILE_POLL_MS);
   const profile = query.data?.customer;
   return html`<${Identity} conversation=${conversation} profile=${profile} />
+    <${CustomerTickets} conversationId=${conversationId} />
     <${Visitor} conversation=${conversation} />
     ${profile
       ? html`<${Identities} customer=${profile} conversations=${[conversation]} onChange=${query.reload} />`
       : html`<${Section} title=${customers("identities")}>${sectionBody(query, () => null)}<//>`}
     ${profile && html`<${CrmRecords} customer=${profile} limit=${2} />`}
-    ${score > 0 && html`<${Section} title=${t("rating")} aside=${html`<${Score} score=${score} />`}>
-      ${ratingComment && html`<div class="soft"><${FoldedText} text=${ratingComment} lang=${language} characters=${200} lines=${4} /></div>`}
-    <//>`}
+    <${Rating} conversation=${conversation} />
     <${Annotations} conversation=${conversation} />
     ${profile && html`<${EarlierConversations} customer=${profile} current=${conversation} />`}`;
 }
 
 /** @param {{conversation: api.ConversationSummary}} props */
 export function Details({ conversation }) {
-  const tabs = [{ id: "customer", label: t("customer") }, { id: "routing", label: t("routing") }];
-  const isRouting = tab.value === "routing";
+  const suggestions = useSuggestedArticles(conversation);
+  const customer = { id: "customer", label: t("customer"), View: Customer };
+  const articles = { id: "articles", label: knowledge("articles"), count: suggestions?.data?.length, View: Articles };
+  const tabs = [customer, ...(suggestions ? [articles] : []), { id: "routing", label: t("routing"), View: Routing }];
+  const current = tabs.find(({ id }) => id === tab.value) ?? customer;
   return html`<section class="details" aria-label=${t("details")}>
-    <${Tabs} label=${t("details")} tabs=${tabs} selected=${tab.value} onSelect=${(/** @type {string} */ id) => (tab.value = id)} />
-    <div key=${conversation.conversationId} class="scroll" role="tabpanel" tabindex="0" aria-label=${t(isRouting ? "routing" : "customer")}>
-      <${isRouting ? Routing : Customer} conversation=${conversation} />
+    <${Tabs} label=${t("details")} tabs=${tabs} selected=${current.id} onSelect=${(/** @type {string} */ id) => (tab.value = id)} />
+    <div key=${conversation.conversationId} class="scroll" role="tabpanel" tabindex="0" aria-label=${current.label}>
+      <${current.View} conversation=${conversation} suggestions=${suggestions} />
     </div>
   </section>`;
 }

@@ -16,7 +16,7 @@ export const FILTERS = /** @type {const} */ ({
 /** @type {Record<View, api.ConversationState[]>} */
 const STATES = {
   waiting: ["CONVERSATION_STATE_QUEUED", "CONVERSATION_STATE_OFFERED"],
-  active: ["CONVERSATION_STATE_ACTIVE", "CONVERSATION_STATE_ON_HOLD", "CONVERSATION_STATE_WRAP_UP"],
+  active: ["CONVERSATION_STATE_BOT", "CONVERSATION_STATE_ACTIVE", "CONVERSATION_STATE_ON_HOLD", "CONVERSATION_STATE_WRAP_UP"],
   ended: ["CONVERSATION_STATE_CLOSED", "CONVERSATION_STATE_ABANDONED"],
 };
 /** How many rows the list shows at first, and adds each time that the user asks for more. */

@@ -2,9 +2,9 @@
 
 import { navigate, route } from "../app/router.js";
 import { hasRole } from "../app/session.js";
+import { TranslatedTranscript } from "../assist/translation.js";
 import { Empty, ErrorBanner, errorText, whenLoaded } from "../components/states.js";
 import { plain } from "../components/text.js";
-import { Transcript } from "../components/transcript.js";
 import { CallbackCard } from "../desk/callback.js";
 import { ChannelWarning, ReplyLimits, currentChannel, useDelivery } from "../desk/delivery.js";
 import { inbox } from "../desk/inbox.js";
@@ -42,7 +42,7 @@ function Panes({ reading, error, onChange }) {
   const query = useDelivery(conversation, items);
   const delivery = query.data;
   const transcript = useMemo(
-    () => html`<${Transcript} conversation=${conversation} items=${items} notes=${notes} delivery=${delivery} />`,
+    () => html`<${TranslatedTranscript} conversation=${conversation} items=${items} notes=${notes} delivery=${delivery} />`,
     [items, notes, language, asynchronous, delivery],
   );
   // An agent's access ends with the consultation.

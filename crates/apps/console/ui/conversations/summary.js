@@ -9,6 +9,7 @@ import { t, translated } from "./messages.js";
 
 /** The tone and icon of each state. @type {Partial<Record<api.ConversationState, [string, IconName]>>} */
 const LOOKS = {
+  CONVERSATION_STATE_BOT: ["violet", "bot"],
   CONVERSATION_STATE_QUEUED: ["warn", "clock"],
   CONVERSATION_STATE_OFFERED: ["blue", "bell"],
   CONVERSATION_STATE_ACTIVE: ["ok", "message-circle"],

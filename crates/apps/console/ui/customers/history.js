@@ -1,6 +1,7 @@
 // A customer's conversations on all channels and at all sites, each of which opens read-only in a dialog.
 
 import { hasRole } from "../app/session.js";
+import { TranslatedTranscript } from "../assist/translation.js";
 import { Dialog } from "../components/dialog.js";
 import { Empty, PartialBanner, whenLoaded } from "../components/states.js";
 import { plain } from "../components/text.js";
@@ -37,7 +38,7 @@ export function useHistory({ customerId, identities }) {
 /** @param {PastProps} props */
 function FullTranscript({ past }) {
   return whenLoaded(useTranscript(past.conversationId), ({ items, notes }) =>
-    html`<${Transcript} conversation=${past} items=${items} notes=${notes} />`);
+    html`<${TranslatedTranscript} conversation=${past} items=${items} notes=${notes} />`);
 }
 
 /** What an agent may read of another identity's conversation: the messages, without internal notes. @param {PastProps} props */

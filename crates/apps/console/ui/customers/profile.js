@@ -10,6 +10,7 @@ import { hasEnded } from "../conversations/summary.js";
 import { connection } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, useState } from "../lib/preact.js";
+import { CustomerTickets } from "../tickets/customer.js";
 import { CrmRecords } from "./crm.js";
 import { DetailFacts } from "./details.js";
 import { EditDialog } from "./edit.js";
@@ -77,6 +78,7 @@ function Cards({ customer, onChange }) {
     </div>
     <div>
       <${History} customer=${customer} history=${history} />
+      <${CustomerTickets} profile=${customer} />
       <${CrmRecords} customer=${customer} limit=${5} />
     </div>
   </div>`;

@@ -6,7 +6,7 @@ import { LANGUAGES, language } from "../lib/i18n.js";
 import { html } from "../lib/preact.js";
 import { ChannelDrill } from "./channel-drill.js";
 import { Drill } from "./drill.js";
-import { SignInLink, openChat } from "./links.js";
+import { PageLink, SignInLink, openChat } from "./links.js";
 import { t } from "./messages.js";
 
 /** @typedef {import("../lib/preact.js").Children} Children */
@@ -24,7 +24,10 @@ function Step({ number, title, text, children }) {
 function Steps() {
   return html`<ol class="steps">
     <${Step} number=${1} title=${t("chatTitle")} text=${t("chatText")}>
-      <button type="button" class="btn primary" onClick=${openChat}>${icon("message-circle")}${t("chatButton")}</button>
+      <div class="row actions">
+        <button type="button" class="btn primary" onClick=${openChat}>${icon("message-circle")}${t("chatButton")}</button>
+        <${PageLink} path=${`/widget?account=demo-bot&language=${language.value}`} class="btn ghost">${t("botButton")}<//>
+      </div>
     <//>
     <${Step} number=${2} title=${t("answerTitle")} text=${t("answerText")}>
       <div class="row actions">

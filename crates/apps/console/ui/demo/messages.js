@@ -24,6 +24,7 @@ export const t = translator({
     "zh-Hant": "Li Wei 透過模擬的 WeChat 詢問。中斷 WeChat 後，對話將轉到電子郵件。",
   },
   channelTitle: { en: "Lose a channel", de: "Einen Kanal ausfallen lassen", "zh-Hans": "中断一个渠道", "zh-Hant": "中斷一個管道" },
+  botButton: { en: "Try the bot", de: "Bot ausprobieren", "zh-Hans": "试用机器人", "zh-Hant": "試用機器人" },
   chatButton: { en: "Open the chat", de: "Chat öffnen", "zh-Hans": "打开在线客服", "zh-Hant": "開啟線上客服" },
   chatText: {
     en: "Ask Meridian Travel a question.",

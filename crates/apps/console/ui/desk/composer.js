@@ -1,9 +1,10 @@
 // Where the agent writes replies and internal notes.
 
+import { useSuggestedReply } from "../assist/drafts.js";
 import { icon } from "../components/icon.js";
 import { isSendKey } from "../lib/hooks.js";
 import { html, useId, useLayoutEffect, useRef, useState } from "../lib/preact.js";
-import { focusRequest } from "./actions.js";
+import { appendToReply, focusRequest } from "./actions.js";
 import { VARIABLE, triggerAt } from "./completion.js";
 import { ReplyLimits } from "./delivery.js";
 import { AttachButton, DraftFiles, useDroppedFiles } from "./draft-files.js";
@@ -45,6 +46,7 @@ export function Composer({ work, delivery }) {
   const field = useRef(/** @type {HTMLTextAreaElement | null} */ (null));
   const [listId, reportTyping, suggestions] = [useId(), useTypingIndicator(id), useSuggestions(trigger, work.summary)];
   const [text, isNote] = [saved(id, mode), mode === "note"];
+  const suggested = useSuggestedReply(id, saved(id, "reply"), (added) => appendToReply(id, added));
   const active = Math.min(highlighted, (suggestions?.length ?? 0) - 1);
 
   /** A file that is added to a note must not reach the customer with the next reply. @param {File[]} files */
@@ -151,11 +153,13 @@ export function Composer({ work, delivery }) {
       aria-controls=${active >= 0 ? listId : undefined} aria-activedescendant=${active >= 0 ? `${listId}-${active}` : undefined}
       onInput=${onInput} onKeyDown=${onKeyDown} onPaste=${onPaste} onClick=${() => setTrigger(undefined)}
       onBlur=${() => setTrigger(undefined)} />
+    ${!isNote && suggested.notice}
     ${!isNote && html`<${DraftFiles} id=${id} onRemoved=${() => field.current?.focus()} />`}
     ${!isNote && isDragging && html`<p class="drop-hint">${icon("paperclip")}${t("dropFiles")}</p>`}
     <div class="row tight">
       ${!isNote && html`<${AttachButton} onFiles=${(/** @type {File[]} */ files) => (addFiles(files), field.current?.focus())} />`}
       ${signButton("/", t("cannedReplies"))}${isNote && signButton("@", t("mentionColleague"))}
+      ${!isNote && suggested.button}
       <button type="button" class="btn primary end" onClick=${send}>${t(isNote ? "addNote" : "send")}${icon("send-horizontal")}</button>
     </div>
   </div>`;

@@ -4,6 +4,8 @@
 // or doubles it. A conversation's entries are sent one at a time, in order. A refused entry returns to the draft.
 
 import { me } from "../app/session.js";
+import { translationOf } from "../assist/options.js";
+import { translateReply } from "../assist/translation.js";
 import { errorText } from "../components/states.js";
 import { toast } from "../components/toast.js";
 import { ApiError } from "../lib/connect.js";
@@ -27,6 +29,7 @@ import { excerpt, stageOf } from "./work.js";
  * @property {Int64} ownerEpoch
  * @property {Mode} mode
  * @property {string} text
+ * @property {string} [language] The language into which a reply is translated before it is sent.
  * @property {api.Attachment[]} [files] They are already stored, so any site can accept the reply.
  * @property {number} sentMs Increases with each entry.
  * @property {number} after How many items, or notes, the conversation had when the entry was written.
@@ -73,7 +76,8 @@ export function setRefusal(id, refusal) {
 export function enqueue({ id, summary, items, notes }, mode, text, requestId = newId(), files = []) {
   const sentMs = Math.max(Date.now(), (entries.value.at(-1)?.sentMs ?? 0) + 1);
   const after = (mode === "reply" ? items : notes).length;
-  const entry = { requestId, conversationId: id, ownerEpoch: summary.ownerEpoch, mode, text, files, sentMs, after };
+  const language = mode === "reply" && text ? translationOf(id)?.customer : undefined;
+  const entry = { requestId, conversationId: id, ownerEpoch: summary.ownerEpoch, mode, text, language, files, sentMs, after };
   save(prefix() + entry.requestId, entry);
   entries.value = [...entries.value, entry];
   void flush(id);
@@ -106,6 +110,7 @@ async function deliver(entry) {
     throw new ApiError({ message: t("tooOld") });
   }
   const request = { requestId, conversationId, ownerEpoch, text };
+  if (entry.language) request.text = await translateReply({ requestId, conversationId, text, language: entry.language });
   if (entry.mode === "reply") return void (await act("AgentService/Reply", { ...request, sentMs, attachments }, { patienceMs: Infinity }));
   await act("AgentService/AddNote", request, { patienceMs: Infinity });
   await notifyMentioned(entry).catch((error) => toast(t("mentionFailed", { reason: errorText(error) }), "bad"));

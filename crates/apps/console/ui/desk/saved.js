@@ -31,6 +31,8 @@ const DEFAULTS = {
   warmTransfer: /** @type {WarmTransfer | null} */ (null),
   /** Whether the agent transferred the conversation, which the cluster can report as a requeue. */
   isTransferred: false,
+  /** The languages between which the conversation is translated, or "off" if the agent turned that off. */
+  translation: /** @type {import("../assist/options.js").Languages | "off" | null} */ (null),
   /** What the list needs to show a conversation with unfinished work after the cluster has stopped sending it. */
   kept: /** @type {{summary: api.ConversationSummary, removal?: string} | null} */ (null),
 };

@@ -1,11 +1,12 @@
 // One of the agent's own conversations: its actions, transcript and composer, and the customer's details.
 
+import { useOptions } from "../assist/options.js";
+import { DeskTranscript } from "../assist/translation.js";
 import { Dialog } from "../components/dialog.js";
 import { icon } from "../components/icon.js";
 import { Menu } from "../components/menu.js";
 import { plain } from "../components/text.js";
 import { toastError } from "../components/toast.js";
-import { Transcript } from "../components/transcript.js";
 import { Details } from "../conversations/details.js";
 import { IncidentScripts } from "../incidents/banner.js";
 import { connection } from "../lib/connection.js";
@@ -105,6 +106,7 @@ export function Thread({ work }) {
   const [showsDetails, setShowsDetails] = useState(false);
   const [channelDialog, setChannelDialog] = useState("");
   useReadReceipts(work);
+  useOptions(id);
   const query = useDelivery(summary, items);
   const delivery = query.data;
   const { menu, remedies } = channelActions(summary, delivery, setChannelDialog);
@@ -127,8 +129,8 @@ export function Thread({ work }) {
       ${isOpen && timerWarning(work)}
       ${isOpen && html`<${Consultations} work=${work} started=${consultations} />`}
       <${CallbackCard} conversation=${summary} />
-      <${Transcript} conversation=${summary} items=${items} notes=${notes} unsent=${unsent(id)} readSequence=${readSequence}
-        delivery=${delivery} typing=${work.isTyping ? excerpt(customerName(summary)) : undefined} />
+      <${DeskTranscript} conversation=${summary} items=${items} notes=${notes} unsent=${unsent(id)} readSequence=${readSequence}
+        delivery=${delivery} isOpen=${isOpen} typing=${work.isTyping ? excerpt(customerName(summary)) : undefined} />
       ${isOpen && html`<${ChannelWarning} query=${query} items=${items} remedies=${remedies} />`}
       <${isOpen ? Composer : stage === "wrapUp" || hasOutcome ? WrapUp : Removed} work=${work} delivery=${delivery} />
       ${isOpen && html`<${ChannelDialog} name=${channelDialog} id=${id} delivery=${delivery}

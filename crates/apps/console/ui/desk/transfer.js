@@ -1,5 +1,6 @@
 // Transfers to a queue, an agent or a site. A warm transfer starts as a consultation, which `consult.js` completes.
 
+import { SummaryButton, appended } from "../assist/drafts.js";
 import { Dialog } from "../components/dialog.js";
 import { Checkbox, Field } from "../components/field.js";
 import { toast } from "../components/toast.js";
@@ -44,6 +45,7 @@ export function TransferDialog({ work, onConsulted, onClose }) {
   const [kind, setKind] = useState(/** @type {Kind} */ ("queue"));
   const [target, setTarget] = useState(/** @type {Target | undefined} */ (undefined));
   const [isWarm, setWarm] = useState(false);
+  const [draft, setDraft] = useState("");
   /** @param {Record<string, string>} values */
   async function submit({ note = "", wait }) {
     if (!target) return;
@@ -59,7 +61,9 @@ export function TransferDialog({ work, onConsulted, onClose }) {
         onClick=${() => (setKind(it), setTarget(undefined))}>${t(it)}</button>`)}
     </div>
     <${TargetPicker} key=${kind} kind=${kind} queue=${kind === "queue" ? "" : work.summary.queue} selected=${target} onSelect=${setTarget} />
-    <${Field} as="textarea" name="note" rows="2" dir="auto" label=${t("transferNote")} />
+    <${Field} as="textarea" name="note" rows="2" dir="auto" label=${t("transferNote")} value=${draft}
+      onInput=${(/** @type {{currentTarget: HTMLTextAreaElement}} */ event) => setDraft(event.currentTarget.value)} />
+    <${SummaryButton} id=${work.id} onText=${(/** @type {string} */ text) => setDraft((typed) => appended(typed, text))} />
     <div>
       <${Checkbox} label=${t("warm")} checked=${isWarm} onChange=${() => setWarm(!isWarm)} />
       ${!isWarm && kind !== "site" && html`<${Checkbox} name="wait" label=${t(kind === "agent" ? "waitForAgent" : "waitForQueue")} />`}

@@ -26,7 +26,7 @@ export function dismissProblems(dismissed) {
 }
 
 /** @param {string} name @param {import("../lib/connect.js").ApiError} error */
-function problemText(name, error) {
+export function problemText(name, error) {
   const keys = /** @type {const} */ ({
     size: "uploadSize", type: "uploadType", empty: "uploadEmpty", disabled: "uploadDisabled", quota: "uploadQuota", other: "uploadFailed",
   });

@@ -1,5 +1,6 @@
 // What replaces the composer once the agent can no longer write to the customer.
 
+import { SummaryButton, appended } from "../assist/drafts.js";
 import { Field } from "../components/field.js";
 import { icon } from "../components/icon.js";
 import { ErrorBanner } from "../components/states.js";
@@ -38,7 +39,9 @@ function OutcomeFields({ id }) {
       </label>`)}
     </div>
     <${Field} as="textarea" rows="2" dir="auto" maxlength=${SUMMARY_CHARACTERS_MAX} label=${t("summary")} value=${summary}
-      onInput=${(/** @type {{currentTarget: HTMLTextAreaElement}} */ event) => setSaved(id, "summary", event.currentTarget.value)} />`;
+      onInput=${(/** @type {{currentTarget: HTMLTextAreaElement}} */ event) => setSaved(id, "summary", event.currentTarget.value)} />
+    <${SummaryButton} id=${id}
+      onText=${(/** @type {string} */ text) => setSaved(id, "summary", appended(saved(id, "summary"), text).slice(0, SUMMARY_CHARACTERS_MAX).toWellFormed())} />`;
 }
 
 /** It stays after the time for wrap-up has run out, until the agent saves or dismisses it. @param {{work: Work}} props */

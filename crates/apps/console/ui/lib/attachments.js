@@ -110,9 +110,12 @@ function put(url, file, { signal, onProgress }) {
  * @throws {ApiError} Also after `signal` has fired.
  */
 export function uploadAttachment(conversationId, file, options = {}) {
-  const request = { conversationId, name: fittingName(file.name), sizeBytes: file.size };
-  const sign = () => connection.call("AttachmentService/CreateUpload", request, { signal: options.signal });
-  return atSignedPath(sign, (url) => put(url, file, options), options.signal);
+  return uploadSigned((described) => connection.call("AttachmentService/CreateUpload", { conversationId, ...described }, options), file, options);
+}
+
+/** @param {(file: {name: string, sizeBytes: number}) => Promise<{path: string}>} sign @param {File} file @param {UploadOptions} [options] */
+export function uploadSigned(sign, file, options = {}) {
+  return atSignedPath(() => sign({ name: fittingName(file.name), sizeBytes: file.size }), (url) => put(url, file, options), options.signal);
 }
 
 /**
@@ -121,7 +124,11 @@ export function uploadAttachment(conversationId, file, options = {}) {
  * @throws {ApiError} With the reason `NOT_FOUND` if the file has expired or was erased.
  */
 export function fetchAttachment(conversationId, attachmentId, signal) {
-  const sign = () => connection.call("AttachmentService/GetDownload", { conversationId, attachmentId }, { signal });
+  return fetchSigned(() => connection.call("AttachmentService/GetDownload", { conversationId, attachmentId }, { signal }), signal);
+}
+
+/** @param {() => Promise<{path: string}>} sign @param {AbortSignal} [signal] */
+export function fetchSigned(sign, signal) {
   return atSignedPath(sign, async (url) => {
     const response = await fetch(url, { signal: AbortSignal.any([AbortSignal.timeout(DOWNLOAD_MS), ...(signal ? [signal] : [])]) });
     if (!response.ok) throw refusal(await response.json());
@@ -134,8 +141,13 @@ export function fetchAttachment(conversationId, attachmentId, signal) {
  * @param {string} conversationId @param {api.Attachment} attachment @throws {ApiError} Like `fetchAttachment`.
  */
 export async function saveAttachment(conversationId, { id, name }) {
+  saveFile(await fetchAttachment(conversationId, id), name);
+}
+
+/** @param {Blob} file @param {string} name */
+export function saveFile(file, name) {
   // This type keeps the browser from displaying the content with the page's origin.
-  const content = new Blob([await fetchAttachment(conversationId, id)], { type: "application/octet-stream" });
+  const content = new Blob([file], { type: "application/octet-stream" });
   const href = URL.createObjectURL(content);
   Object.assign(document.createElement("a"), { href, download: name }).click();
   setTimeout(() => URL.revokeObjectURL(href), 60_000);

@@ -3,14 +3,19 @@
 import { t as app } from "../app/messages.js";
 import { route } from "../app/router.js";
 import { hasRole } from "../app/session.js";
+import { t as assist } from "../assist/messages.js";
+import { Models } from "../assist/settings.js";
 import { icon } from "../components/icon.js";
 import { t as common } from "../components/messages.js";
 import { Empty } from "../components/states.js";
 import { html, useLayoutEffect, useRef } from "../lib/preact.js";
+import { SurveySettings } from "../surveys/settings.js";
 import { ApiKeys } from "./api-keys.js";
 import { Audit } from "./audit.js";
 import { Backups } from "./backups/index.js";
 import { t as backups } from "./backups/messages.js";
+import { Bots } from "./bots/index.js";
+import { t as bots } from "./bots/messages.js";
 import { CannedReplies } from "./canned-replies.js";
 import { Attachments } from "./channels/attachments.js";
 import { Callbacks } from "./channels/callbacks.js";
@@ -30,6 +35,7 @@ import { Entries } from "./routing/entries.js";
 import { History } from "./routing/history.js";
 import { t as routing } from "./routing/messages.js";
 import { SCHEMAS } from "./routing/schemas.js";
+import { ticketSections } from "./tickets/index.js";
 import { Users } from "./users.js";
 import { Webhooks } from "./webhooks.js";
 import { Widgets } from "./widgets.js";
@@ -63,10 +69,14 @@ function sectionGroups() {
       { name: "rejected", title: channels("rejected"), icon: "mail-warning", View: Rejected },
       { name: "hotlines", title: channels("hotlines"), icon: "phone", View: Hotlines },
       { name: "callbacks", title: channels("callbacks"), icon: "phone-outgoing", View: Callbacks },
+      { name: "surveys", title: app("surveys"), icon: "star", View: SurveySettings },
       { name: "attachments", title: channels("attachments"), icon: "paperclip", View: Attachments },
     ] },
+    ticketSections(),
     { title: t("workspace"), sections: [
       { name: "widget", title: t("widget"), icon: "message-circle", View: Widgets },
+      { name: "bots", title: bots("bots"), icon: "bot", View: Bots },
+      { name: "models", title: assist("title"), icon: "sparkles", View: Models },
       { name: "desk", title: t("deskLists"), icon: "list", View: DeskLists },
     ] },
     { title: t("access"), sections: [

@@ -6,7 +6,7 @@ import { isSendKey } from "../lib/hooks.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../lib/preact.js";
 import { t } from "./messages.js";
 import {
-  Face, IconButton, MinimizeButton, Problem, authorName, catchFocus, companyText, extras, icon, opensText, waitText,
+  Face, IconButton, MinimizeButton, Problem, authorName, botParts, catchFocus, companyText, extras, icon, opensText, waitText,
 } from "./parts.js";
 import { isIdentityRefused } from "./session.js";
 import { Transcript } from "./transcript.js";
@@ -96,7 +96,7 @@ function Header({ conversation, onBack, onEnd }) {
   return html`<header>
     ${onBack && html`<${IconButton} label=${t("back")} name="chevron-left" onClick=${onBack} />`}
     <${Face} author=${agent} size="m" />
-    <div class="grow"><h1 class="clip" dir="auto">${authorName(agent)}</h1><p class="sm clip" dir="auto">${status}</p></div>
+    <div class="grow"><h1 class="clip" dir="auto">${authorName(agent)}</h1><p class="sm clip" dir="auto">${conversation.isWithBot.value ? t("botAnswers") : status}</p></div>
     ${summary.value && !hasEnded.value && extras.value &&
       html`<button type="button" class="btn small outlined" onClick=${onEnd}>${t("end")}</button>`}
     <${MinimizeButton} />
@@ -120,6 +120,7 @@ export function Chat({ session, onBack, onRestart }) {
     outbox.refusal.value = undefined;
   }
   const [summary, typist, refusal] = [conversation.summary.value, conversation.typist.value, outbox.refusal.value];
+  const bot = conversation.isWithBot.value ? botParts.value : undefined;
   // After the end, there is no composer in which to shorten a message.
   const isRefusalObsolete = conversation.hasEnded.value && refusal?.reason === "MESSAGE_TOO_LARGE";
   return html`<${Header} conversation=${conversation} onBack=${onBack} onEnd=${() => setConfirmingId(conversation.id.peek())} />
@@ -133,12 +134,15 @@ export function Chat({ session, onBack, onRestart }) {
         ${typist && html`<div class="msg">
           <${Face} author=${typist} /><p class="bubble typing"><i /><i /><i /><span class="sr">${t("typing", { name: authorName(typist) })}</span></p>
         </div>`}
+        ${bot && html`<${bot.BotChoices} session=${session} />`}
         ${summary && conversation.isWaiting.value && html`<${Place} summary=${summary} />`}
         ${more && html`<${more.Offers} session=${session} />`}
+        ${more && conversation.hasEnded.value && html`<${more.Tickets} session=${session} />`}
         ${more && conversation.hasEnded.value && html`<${more.Ended} conversation=${conversation} onRestart=${onRestart && restart} />`}
       </div>
     </div>
     <div class="stack dock">
+      ${bot && html`<${bot.PersonButton} session=${session} />`}
       ${refusal && !isRefusalObsolete && html`<${Problem} text=${refusalText(refusal)} />`}
       ${isIdentityRefused.value && html`<${Problem} text=${t("identityRefused")} />`}
       ${outbox.hasFailed.value && outbox.entries.value.length > 0 && html`<${Problem} text=${t("failed")}>

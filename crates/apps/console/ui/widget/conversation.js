@@ -7,8 +7,8 @@ import { indicatorSender } from "../lib/indicators.js";
 import { batch, computed, effect, signal, untracked } from "../lib/preact.js";
 import { storedSignal } from "../lib/storage.js";
 
-/** What the server does not store. `read` and `readByAgent` are sequence numbers. */
-const BLANK = { id: "", read: 0, readByAgent: 0, isDescribed: false, survey: /** @type {"" | "sent" | "skipped"} */ ("") };
+/** What the server does not store. `read` and `readByAgent` are sequence numbers. `answeredMs` makes the other tabs reload the survey. */
+const BLANK = { id: "", read: 0, readByAgent: 0, isDescribed: false, answeredMs: 0, isSurveySkipped: false };
 const TYPING_REPEAT_MS = 3_000;
 const TYPING_EXPIRY_MS = 6_000;
 
@@ -23,6 +23,7 @@ export class Conversation {
   /** The conversation's ID, or empty before the first message. */
   id = computed(() => this.shared.value.id);
   isWaiting = computed(() => /QUEUED|OFFERED/.test(this.summary.value?.state ?? ""));
+  isWithBot = computed(() => this.summary.value?.state === "CONVERSATION_STATE_BOT");
   hasEnded = computed(() => /WRAP_UP|CLOSED|ABANDONED/.test(this.summary.value?.state ?? ""));
   /** The agent who joined most recently. */
   agent = computed(() => this.items.value.findLast((item) => item.change?.kind === "KIND_JOINED")?.change?.by);
@@ -134,14 +135,6 @@ export class Conversation {
   async end() {
     const request = { conversationId: this.id.peek(), requestId: newId() };
     await connection.call("ConversationService/Close", request, { signal: this.#signal }).catch(ignoring("CONVERSATION_CLOSED"));
-  }
-
-  /** @param {number} score @param {string} comment */
-  async rate(score, comment) {
-    const request = { conversationId: this.id.peek(), requestId: newId(), score, comment };
-    // A second rating is not allowed, so this refusal means that an earlier attempt succeeded.
-    await connection.call("ConversationService/Rate", request, { signal: this.#signal }).catch(ignoring("NOT_ALLOWED"));
-    if (request.conversationId === this.id.peek()) this.update({ survey: "sent" });
   }
 }
 

@@ -16,8 +16,10 @@ const REFRESH_MS = 5_000;
 
 /** Returns the availability's tone, heading and detail. */
 function availability() {
-  const { availability, waitEstimate, opensWallMs } = widget.value ?? {};
+  const { availability, waitEstimate, opensWallMs, botAvailable } = widget.value ?? {};
   const wait = waitEstimate && t("repliesIn", { wait: waitText(waitEstimate) });
+  if (botAvailable && availability === "AVAILABILITY_CLOSED") return ["ok", t("botAnswers"), `${t("closed")}. ${opensText(Number(opensWallMs))}`];
+  if (botAvailable && !connection.reconnecting.value) return ["ok", t("writeToUs"), t("botAnswers")];
   if (availability === "AVAILABILITY_CLOSED") return ["neutral", t("closed"), opensText(Number(opensWallMs)) || t("tryLater")];
   if (connection.reconnecting.value) return ["neutral", t("writeToUs"), t("reconnecting")];
   if (availability === "AVAILABILITY_ONLINE") return ["ok", t("online"), wait ?? t("repliesSoon")];
@@ -30,7 +32,7 @@ function StartForm({ session, onStart }) {
   const isOngoing = !!conversation.id.value && !conversation.hasEnded.value;
   const asksName = !isOngoing && widget.value?.appearance?.askName && !session.name;
   const asksEmail = !isOngoing && widget.value?.appearance?.askEmail && !session.email;
-  if (!isOngoing && widget.value?.availability === "AVAILABILITY_CLOSED") {
+  if (!isOngoing && widget.value?.availability === "AVAILABILITY_CLOSED" && !widget.value.botAvailable) {
     return companyText("closed") ? html`<p class="soft wrap" dir="auto">${companyText("closed")}</p>` : null;
   }
   /** @param {SubmitEvent & {currentTarget: HTMLFormElement}} event */
@@ -42,7 +44,7 @@ function StartForm({ session, onStart }) {
     onStart();
   }
   const first = (/** @type {HTMLElement | null} */ form) => catchFocus(form?.querySelector("input, button") ?? null);
-  return html`<form class="stack" ref=${first} onSubmit=${submit}>
+  return html`<form id="start" class="stack" ref=${first} onSubmit=${submit}>
     ${asksName && html`<${Field} label=${t("name")} name="name" required pattern=".*\\S.*" maxlength="100" autocomplete="name" dir="auto" />`}
     ${asksEmail && html`<${Field} label=${t("email")} name="email" type="email" required maxlength="254" autocomplete="email" />`}
     <button class="btn primary big">
@@ -69,7 +71,9 @@ export function Home({ session, onStart }) {
         ${isIdentityRefused.value ? html`<${Problem} text=${t("identityRefused")} />` : session && html`<${StartForm} session=${session} onStart=${onStart} />`}
       </div>
       ${more && html`<${more.Notices} session=${session} />`}
+      ${more && session && html`<${more.Tickets} session=${session} />`}
       ${more && session && html`<${more.Offers} session=${session} onOpened=${onStart} />`}
+      ${more && session && html`<${more.Help} session=${session} />`}
       ${session?.conversation.hasEnded.value && html`<button type="button" class="box row option" onClick=${onStart}>
         <span class="tile accent">${icon("history")}</span><b class="grow">${t("lastChat")}</b>${icon("chevron-right")}
       </button>`}

@@ -6,15 +6,16 @@ import { Chat } from "./chat.js";
 import { Home } from "./home.js";
 import { connectToHost, isEmbedded, isOpen, options, showFrame, toggle, wasToggled } from "./host.js";
 import { t } from "./messages.js";
-import { applyAppearance, companyName, icon, loadExtras, refreshWidget, widget } from "./parts.js";
+import { applyAppearance, companyName, extras, icon, loadExtras, refreshWidget, widget } from "./parts.js";
 import { identify, session } from "./session.js";
 
 function Panel() {
   const current = session.value;
   const hasChat = !!current && (!!current.conversation.id.value || current.outbox.entries.value.length > 0 || !!current.outbox.refusal.value);
   const [view, setView] = useState(/** @type {"home" | "chat" | undefined} */ (undefined));
+  const ticket = extras.value?.openTicket.value;
   return html`<div class="panel" role=${isEmbedded ? "dialog" : undefined} aria-label=${isEmbedded ? companyName() : undefined}>
-    ${current && (view ? view === "chat" : hasChat)
+    ${ticket && ticket.session === current ? ticket.view : current && (view ? view === "chat" : hasChat)
       ? html`<${Chat} session=${current} onBack=${() => setView("home")} onRestart=${() => setView("chat")} />`
       : html`<${Home} session=${current} onStart=${() => setView("chat")} />`}
     <p class="credit">${t("poweredBy")}</p>

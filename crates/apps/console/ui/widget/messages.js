@@ -12,6 +12,8 @@ export const t = translator({
     "zh-Hant": "留言將排隊等候，客服有空即回覆",
   },
   back: { en: "Back", de: "Zurück", "zh-Hans": "返回", "zh-Hant": "返回" },
+  bot: { en: "Bot", de: "Bot", "zh-Hans": "机器人", "zh-Hant": "機器人" },
+  botAnswers: { en: "Our bot answers right away", de: "Unser Bot antwortet sofort", "zh-Hans": "机器人可立即为您解答", "zh-Hant": "機器人可立即為您解答" },
   chat: { en: "Chat", de: "Chat", "zh-Hans": "在线客服", "zh-Hant": "線上客服" },
   closeChat: { en: "Close chat", de: "Chat schließen", "zh-Hans": "关闭聊天窗口", "zh-Hant": "關閉對話視窗" },
   closed: { en: "We are closed", de: "Wir haben geschlossen", "zh-Hans": "当前为非服务时间", "zh-Hant": "目前為非服務時間" },

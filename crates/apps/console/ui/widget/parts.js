@@ -15,6 +15,10 @@ export const widget = signal(/** @type {widget.GetWidgetResponse | undefined} */
 /** The parts that load after the first view. Messages work without them. */
 export const extras = signal(/** @type {typeof import("./extras/index.js") | undefined} */ (undefined));
 
+/** The bot's buttons, which load only where a bot answers. Without them, its choices are numbered lines. */
+export const botParts = signal(/** @type {typeof import("./extras/bot.js") | undefined} */ (undefined));
+export const loadBotParts = () => void import("./extras/bot.js").then((parts) => (botParts.value = parts), () => {});
+
 export async function loadExtras() {
   const link = Object.assign(document.createElement("link"), { rel: "stylesheet", href: "/assets/widget/extras/extras.css" });
   const styled = new Promise((resolve) => (link.onload = link.onerror = resolve));
@@ -25,6 +29,7 @@ export async function loadExtras() {
 /** @param {AbortSignal} [signal] */
 export async function refreshWidget(signal) {
   widget.value = await connection.call("WidgetService/GetWidget", { account }, { anonymous: true, patienceMs: Infinity, signal });
+  if (widget.peek()?.botAvailable) loadBotParts();
 }
 
 export function applyAppearance() {
@@ -47,6 +52,7 @@ export const companyName = () => companyText("title") || t("support");
 /** Supervisors have no name, and the server calls an agent without one `Agent`. @param {api.CustomerAuthor} [author] */
 export function authorName(author) {
   if (author?.kind === "KIND_SUPERVISOR") return t("supervisor");
+  if (author?.kind === "KIND_BOT") return t("bot");
   if (author?.kind !== "KIND_AGENT") return companyName();
   return author.displayName === "Agent" ? t("agent") : stripBidiControls(author.displayName);
 }

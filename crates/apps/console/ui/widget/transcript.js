@@ -5,7 +5,7 @@ import { dateTime, time } from "../lib/format.js";
 import { html, useState } from "../lib/preact.js";
 import { isFromCustomer } from "./conversation.js";
 import { t } from "./messages.js";
-import { Face, authorName, companyText, extras, icon } from "./parts.js";
+import { Face, authorName, botParts, companyText, extras, icon } from "./parts.js";
 
 /** @typedef {keyof typeof RECEIPT_ICONS} Receipt */
 /** @typedef {{text: string, attachments?: api.Attachment[], lang: string}} Content */
@@ -81,6 +81,7 @@ export function Transcript({ session: { conversation, outbox } }) {
       const receipt = item !== lastOwn ? undefined : Number(sequence) <= conversation.readByAgent.value ? "read" : "delivered";
       return html`<${Outgoing} key=${message.requestId} ...${content} receipt=${receipt} />`;
     }
+    if (message.author?.kind === "KIND_BOT") content.text = botParts.value?.withoutChoices(message.text) ?? message.text;
     const continues = JSON.stringify(items[at - 1]?.message?.author) === JSON.stringify(message.author);
     return html`<${Incoming} key=${at} ...${content} author=${message.author} continues=${continues} />`;
   });

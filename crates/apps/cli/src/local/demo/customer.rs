@@ -8,6 +8,7 @@ use std::time::Duration;
 use client::api::{self, ConversationState};
 use client::{CallError, Client, Conversation, ConversationEvent};
 use platform::Random;
+use surveys::v1::{AnswerSurveyRequest, SurveyAnswers};
 use tokio::time::timeout;
 
 use super::choose;
@@ -37,12 +38,20 @@ pub async fn visit(client: &Client, flow: &Flow, random: &Random) -> Result<(), 
     let conversation_id = customers.open(request).await?.conversation_id;
     let mut stream = customers.stream_conversation(&conversation_id, 0);
     if stays_to_the_end(&mut stream, random.jitter(PATIENCE, 0.75)).await {
-        let rate = api::RateRequest {
-            conversation_id,
-            score: model::score(random.below(100)),
-            ..Default::default()
+        let score = model::score(random.below(100));
+        let similar = || (score + model::score(random.below(100))) / 2;
+        let answer = AnswerSurveyRequest {
+            request_id: String::new(),
+            survey_id: conversation_id,
+            answers: Some(SurveyAnswers {
+                score,
+                speed: similar(),
+                resolution: similar(),
+                attitude: similar(),
+                comment: String::new(),
+            }),
         };
-        customers.rate(rate).await?;
+        client.call(answer).await?;
     } else {
         let close = api::CloseRequest {
             conversation_id,

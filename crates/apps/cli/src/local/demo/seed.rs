@@ -261,7 +261,7 @@ async fn post_team_messages(admin: &Client) -> anyhow::Result<()> {
 }
 
 /// Returns a client that acts as a sample user.
-async fn sign_in(client: &Client, name: &str) -> anyhow::Result<Client> {
+pub(super) async fn sign_in(client: &Client, name: &str) -> anyhow::Result<Client> {
     let request = auth::v1::SignInRequest {
         name: name.to_owned(),
         password: auth::DEV_TOKEN.to_owned(),

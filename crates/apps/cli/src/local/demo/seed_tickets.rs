@@ -1,6 +1,82 @@
-//! Skeleton.
+//! The sample ticket settings and tickets. Their customers have no external channel, so seeding
+//! sends no message.
+
+use anyhow::anyhow;
+use client::Client;
+use futures::future::{try_join, try_join_all};
+use serde_json::{Value, json};
+use tickets::v1 as api;
+
+use super::seed::sign_in;
+
+const SETTINGS: &str = include_str!("tickets/settings.json");
+const TICKETS: &str = include_str!("tickets/tickets.json");
+
+fn parse<M: prost::Message + Default>(name: &str, value: Value) -> anyhow::Result<M> {
+    let parsed = cli_core::json::parse(&format!("antiphon.tickets.v1.{name}"), value);
+    parsed.map_err(|error| anyhow!(error.message))
+}
 
 /// Stores the sample data.
-pub(super) async fn store(_admin: &client::Client) -> anyhow::Result<()> {
+pub(super) async fn store(admin: &Client) -> anyhow::Result<()> {
+    let settings = api::SetTicketSettingsRequest {
+        settings: Some(parse("TicketSettings", serde_json::from_str(SETTINGS)?)?),
+        ..Default::default()
+    };
+    admin.call(settings).await?;
+    let (supervisor, mia) = try_join(sign_in(admin, "supervisor"), sign_in(admin, "mia")).await?;
+    let problem = json!({
+        "problem": true,
+        "subject": "App 5.2 shows blank boarding passes",
+        "changes": { "type": "fault", "priority": "TICKET_PRIORITY_HIGH" },
+    });
+    let problem_id = create(&supervisor, problem).await?.ticket_id;
+    let samples: Vec<Value> = serde_json::from_str(TICKETS)?;
+    try_join_all(
+        samples
+            .into_iter()
+            .map(|it| store_ticket(&supervisor, &mia, it, &problem_id)),
+    )
+    .await?;
+    Ok(())
+}
+
+async fn create(author: &Client, request: Value) -> anyhow::Result<api::Ticket> {
+    let request: api::CreateTicketRequest = parse("CreateTicketRequest", request)?;
+    Ok(author.call(request).await?.ticket.unwrap_or_default())
+}
+
+/// Stores a ticket that the supervisor logs and the agent works on.
+async fn store_ticket(
+    supervisor: &Client,
+    agent: &Client,
+    mut sample: Value,
+    problem_id: &str,
+) -> anyhow::Result<()> {
+    let mut request = sample["create"].take();
+    request["account"] = json!("demo");
+    if sample["linked"] == true {
+        request["changes"]["problemId"] = json!(problem_id);
+    }
+    let mut ticket = create(supervisor, request).await?;
+    let id = json!(ticket.ticket_id);
+    for comment in sample["comments"].as_array().into_iter().flatten() {
+        let update = json!({
+            "ticketId": id, "revision": ticket.revision, "comment": comment,
+            "changes": { "status": sample["status"] },
+        });
+        let update: api::UpdateTicketRequest = parse("UpdateTicketRequest", update)?;
+        ticket = agent.call(update).await?.ticket.unwrap_or_default();
+    }
+    if let Some(subtask) = sample.get_mut("subtask") {
+        subtask["parentId"] = id.clone();
+        create(agent, subtask.take()).await?;
+    }
+    if let Some(compensation) = sample.get_mut("compensation") {
+        compensation["ticketId"] = id;
+        let request: api::RequestCompensationRequest =
+            parse("RequestCompensationRequest", compensation.take())?;
+        agent.call(request).await?;
+    }
     Ok(())
 }

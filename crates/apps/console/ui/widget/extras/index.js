@@ -3,8 +3,10 @@
 // Invariant: no file outside this folder imports one of its files statically, except the resume page.
 
 export { Ended, ConfirmEnd } from "./ending.js";
+export { Help } from "./help.js";
 export { Notices } from "./notices.js";
 export { Offers } from "./offers.js";
 export { SentFile } from "./sent-file.js";
+export { Tickets, openTicket } from "./tickets.js";
 export { AttachButton, Tray } from "./tray.js";
 export { takeFiles } from "./uploads.js";

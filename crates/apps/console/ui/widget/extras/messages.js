@@ -10,7 +10,6 @@ export const t = translator({
     "zh-Hant": "操作失敗，請再試一次。",
   },
   attach: { en: "Attach files", de: "Dateien anhängen", "zh-Hans": "添加附件", "zh-Hant": "附加檔案" },
-  bad: { en: "Bad", de: "Schlecht", "zh-Hans": "很差", "zh-Hant": "很差" },
   callbackEnded: {
     en: "The chat has already ended.",
     de: "Der Chat ist bereits beendet.",
@@ -31,7 +30,6 @@ export const t = translator({
   },
   cancel: { en: "Cancel", de: "Abbrechen", "zh-Hans": "取消", "zh-Hant": "取消" },
   change: { en: "Change", de: "Ändern", "zh-Hans": "修改", "zh-Hant": "修改" },
-  comment: { en: "Comment (optional)", de: "Kommentar (optional)", "zh-Hans": "评价内容（选填）", "zh-Hant": "意見（選填）" },
   confirmEnd: { en: "End this chat?", de: "Diesen Chat beenden?", "zh-Hans": "要结束本次会话吗？", "zh-Hant": "要結束這次對話嗎？" },
   confirmLeave: {
     en: "End this chat and give up your place in line?",
@@ -92,15 +90,7 @@ export const t = translator({
     "zh-Hant": "此檔案已失效。",
   },
   files: { en: "Files to send", de: "Zu sendende Dateien", "zh-Hans": "待发送的文件", "zh-Hant": "待傳送的檔案" },
-  good: { en: "Good", de: "Gut", "zh-Hans": "满意", "zh-Hant": "滿意" },
-  great: { en: "Great", de: "Sehr gut", "zh-Hans": "非常满意", "zh-Hant": "非常滿意" },
   hideDetails: { en: "Hide details", de: "Details ausblenden", "zh-Hans": "收起详情", "zh-Hant": "收合詳情" },
-  howWasIt: {
-    en: "How was your chat with {name}?",
-    de: "Wie war Ihr Chat mit {name}?",
-    "zh-Hans": "您对 {name} 的服务满意吗？",
-    "zh-Hant": "您對 {name} 的服務滿意嗎？",
-  },
   keepChatting: { en: "Keep chatting", de: "Weiter chatten", "zh-Hans": "继续咨询", "zh-Hant": "繼續對話" },
   moved: {
     en: "Your {channel} conversation has moved to this chat.",
@@ -112,7 +102,6 @@ export const t = translator({
   newChat: { en: "Start a new chat", de: "Neuen Chat starten", "zh-Hans": "发起新会话", "zh-Hant": "開始新對話" },
   newTab: { en: "(opens a new tab)", de: "(öffnet einen neuen Tab)", "zh-Hans": "（在新标签页中打开）", "zh-Hant": "（在新分頁中開啟）" },
   notWaiting: { en: "Prefer not to wait?", de: "Sie möchten nicht warten?", "zh-Hans": "不想等待？", "zh-Hant": "不想等候？" },
-  okay: { en: "Okay", de: "Okay", "zh-Hans": "一般", "zh-Hant": "普通" },
   phoneConfirmed: {
     en: "We will call you at {address}.",
     de: "Wir rufen Sie unter {address} an.",
@@ -146,14 +135,7 @@ export const t = translator({
     "zh-Hans": "即使关闭此窗口，您的排队位置也会保留。",
     "zh-Hant": "即使關閉此視窗，您的順位也會保留。",
   },
-  poor: { en: "Poor", de: "Mäßig", "zh-Hans": "不满意", "zh-Hant": "不滿意" },
   question: { en: "How can we help?", de: "Worum geht es?", "zh-Hans": "您想咨询什么问题？", "zh-Hant": "您想詢問什麼問題？" },
-  ratingTooLate: {
-    en: "This chat can no longer be rated.",
-    de: "Dieser Chat kann nicht mehr bewertet werden.",
-    "zh-Hans": "本次会话已无法评价。",
-    "zh-Hant": "這次對話已無法評分。",
-  },
   reachYou: {
     en: "We can get back to you",
     de: "Wir melden uns bei Ihnen",
@@ -167,11 +149,8 @@ export const t = translator({
     "zh-Hans": "重新上传 {name}",
     "zh-Hant": "重新上傳 {name}",
   },
-  sendRating: { en: "Send rating", de: "Bewertung senden", "zh-Hans": "提交评价", "zh-Hant": "送出評分" },
   showDetails: { en: "Show details", de: "Details anzeigen", "zh-Hans": "查看详情", "zh-Hant": "顯示詳情" },
-  skip: { en: "Skip", de: "Überspringen", "zh-Hans": "跳过", "zh-Hant": "略過" },
   statusPage: { en: "Service status", de: "Statusseite", "zh-Hans": "服务状态", "zh-Hant": "服務狀態" },
-  thanks: { en: "Thank you for your feedback.", de: "Vielen Dank für Ihre Bewertung.", "zh-Hans": "感谢您的评价。", "zh-Hant": "感謝您的評分。" },
   uploadCount: {
     en: "A message can have up to {count} files.",
     de: "Eine Nachricht kann bis zu {count} Dateien enthalten.",

@@ -17,6 +17,9 @@ const PROBLEMS = /** @type {const} */ ({
   size: "uploadSize", type: "uploadType", empty: "uploadEmpty", disabled: "uploadDisabled", quota: "uploadQuota", other: "uploadFailed",
 });
 
+/** @param {import("../../lib/connect.js").ApiError} error */
+export const uploadProblemText = (error) => t(PROBLEMS[uploadProblem(error)], { limit: fileSize(Number(error.metadata.limitBytes ?? 0)) });
+
 /** The clicked button is about to disappear. */
 const focusComposer = () => /** @type {HTMLElement | null} */ (document.querySelector(".write textarea"))?.focus();
 
@@ -84,9 +87,7 @@ function Row({ session, file }) {
       <b class="clip">${plain(name)}</b>
       ${attachment && html`<p class="muted sm">${fileSize(attachment.sizeBytes)}</p>`}
       ${isUploading(file) && html`<progress value=${upload?.progress.value} aria-label=${t("uploading", { name })} />`}
-      ${problem && html`<p class="toned bad sm" role="alert">
-        ${t(PROBLEMS[problem], { limit: fileSize(Number(error?.metadata.limitBytes ?? 0)) })}
-      </p>`}
+      ${error && html`<p class="toned bad sm" role="alert">${uploadProblemText(error)}</p>`}
     </div>
     ${upload && problem === "other" && html`<button type="button" class="btn square ghost" aria-label=${t("retryUpload", { name })}
       onClick=${() => (focusComposer(), startUpload(session, upload))}>${extraIcon("rotate-ccw")}</button>`}

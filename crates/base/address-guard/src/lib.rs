@@ -1,4 +1,5 @@
-//! Protection against server-side request forgery: the URLs and addresses that a webhook may call.
+//! Protection against server-side request forgery: the URLs and addresses that webhooks and
+//! external bots may have.
 //!
 //! An IP address in a URL is checked before every request. A host name is checked by the HTTP
 //! client's resolver, so a connection uses exactly the addresses that were checked, and changing the
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ipnet::IpNet;
-use platform::Network;
+use platform::{BoxConn, Listener, Network};
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use url::{Host, Url};
 
@@ -42,14 +43,14 @@ const SPECIAL_V4: &[([u8; 4], u32)] = &[
 
 /// Decides which destinations are allowed. Its errors complete the sentence "The URL ...".
 #[derive(Clone)]
-pub(crate) struct Guard {
+pub struct Guard {
     network: Arc<dyn Network>,
     allowed: Arc<[IpNet]>,
 }
 
 impl Guard {
     /// Creates a guard that also allows the given addresses and networks.
-    pub(crate) fn new(network: Arc<dyn Network>, allowed: &[String]) -> io::Result<Self> {
+    pub fn new(network: Arc<dyn Network>, allowed: &[String]) -> io::Result<Self> {
         let parse = |text: &String| {
             let single = |_| text.parse::<IpAddr>().map(IpNet::from);
             text.parse::<IpNet>().or_else(single).map_err(|_| {
@@ -63,7 +64,7 @@ impl Guard {
     }
 
     /// Parses a URL and checks everything that needs no DNS lookup.
-    pub(crate) fn parse(&self, text: &str) -> Result<Url, &'static str> {
+    pub fn parse(&self, text: &str) -> Result<Url, &'static str> {
         if text.len() > URL_BYTES_MAX {
             return Err("is longer than 2048 bytes");
         }
@@ -84,7 +85,7 @@ impl Guard {
     }
 
     /// Parses a URL and also checks the current addresses of its host.
-    pub(crate) async fn check(&self, text: &str) -> Result<Url, &'static str> {
+    pub async fn check(&self, text: &str) -> Result<Url, &'static str> {
         let url = self.parse(text)?;
         if let Some(host) = url.domain() {
             self.lookup(host).await?;
@@ -127,6 +128,27 @@ impl Resolve for Guard {
                 Err(problem) => Err(format!("the URL {problem}").into()),
             }
         })
+    }
+}
+
+/// The guarded network, for gRPC clients. It only dials.
+#[async_trait::async_trait]
+impl Network for Guard {
+    async fn listen(&self, _addr: SocketAddr) -> io::Result<Box<dyn Listener>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    async fn dial(&self, addr: &str) -> io::Result<BoxConn> {
+        let mut error = io::Error::other(format!("the URL {NOT_PUBLIC}"));
+        for found in self.network.resolve(addr).await? {
+            if (found.parse::<SocketAddr>()).is_ok_and(|address| self.allows(address.ip())) {
+                match self.network.dial(&found).await {
+                    Ok(connection) => return Ok(connection),
+                    Err(failed) => error = failed,
+                }
+            }
+        }
+        Err(error)
     }
 }
 

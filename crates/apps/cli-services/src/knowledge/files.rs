@@ -1,0 +1,303 @@
+//! Copies articles and their images between a cluster and Markdown files.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use cli_core::args::ConnectionArgs;
+use cli_core::connection::CliConnection;
+use cli_core::error::CliError;
+use cli_core::json;
+use cli_core::table::pluralize;
+use cli_kit::OutputFormat;
+use client::Client;
+use client::api::ErrorReason;
+use knowledge::v1::{self as api, ArticleAction as Action, ArticleState};
+use knowledge::{Document, IMAGE_PATH, image_sources};
+
+use super::{get, list_all, summary};
+use crate::args::knowledge::{KnowledgeImportArgs, KnowledgeSaveArgs};
+
+/// The subfolder of an export that holds the drafts.
+const DRAFTS: &str = "drafts";
+/// The subfolder of an export that holds the images.
+const IMAGES: &str = "images";
+
+/// A parsed file.
+struct Source {
+    document: Document,
+    /// The image files, by the source that the Markdown text gives.
+    images: BTreeMap<String, PathBuf>,
+}
+
+/// Returns the file for a response to a request for `version`.
+pub(super) fn document(found: api::GetArticleResponse, version: u32) -> Document {
+    let article = found.article.unwrap_or_default();
+    Document {
+        is_draft: version == 0 && article.state() != ArticleState::Published,
+        slug: article.slug,
+        language: article.language,
+        content: found.content.unwrap_or_default(),
+    }
+}
+
+/// Replaces an image's source in an inline image or a reference definition.
+fn replace_source(body: &mut String, from: &str, to: &str) {
+    body.push('\n');
+    for (before, after) in [
+        ("(", ")"),
+        ("(", " "),
+        ("<", ">"),
+        ("]: ", "\n"),
+        ("]: ", " "),
+    ] {
+        *body = body.replace(
+            &format!("{before}{from}{after}"),
+            &format!("{before}{to}{after}"),
+        );
+    }
+    body.pop();
+}
+
+/// Parses a file, whose images must be within `root`.
+fn read(file: &Path, root: &Path, language: &str) -> Result<Source, CliError> {
+    let invalid = |problem: String| CliError::usage(format!("{}: {problem}", file.display()));
+    let text = fs::read_to_string(file).map_err(|it| CliError::unreadable(file, &it))?;
+    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    let document = Document::parse(&name, &text, language).map_err(|it| invalid(it.message))?;
+    let root = (root.canonicalize()).map_err(|it| CliError::unreadable(root, &it))?;
+    let mut images = BTreeMap::new();
+    for source in image_sources(&document.content.body) {
+        if source.contains(':') || source.starts_with('/') {
+            if !source.starts_with(IMAGE_PATH) {
+                eprintln!("warning: {name}: {source} is not in the folder and will not be shown");
+            }
+            continue;
+        }
+        let path = file
+            .with_file_name(source.replace("%20", " "))
+            .canonicalize();
+        let path = path.ok().filter(|path| path.starts_with(&root));
+        let missing = || invalid(format!("the image {source} is not in {}", root.display()));
+        images.insert(source.clone(), path.ok_or_else(missing)?);
+    }
+    Ok(Source { document, images })
+}
+
+/// Uploads a file's images, and returns the document that refers to the uploaded ones.
+async fn upload_images(client: &Client, source: Source) -> Result<Document, CliError> {
+    let mut document = source.document;
+    for (written, file) in source.images {
+        let data = fs::read(&file).map_err(|it| CliError::unreadable(&file, &it))?;
+        let request = api::UploadArticleImageRequest { data: data.into() };
+        let failed = |error| CliError::from(error).with_hint(format!("check {}", file.display()));
+        let uploaded = client.call(request).await.map_err(failed)?;
+        replace_source(&mut document.content.body, &written, &uploaded.path);
+    }
+    Ok(document)
+}
+
+/// Stores a document, as a new article unless a revision is given.
+async fn store(
+    client: &Client,
+    document: Document,
+    (revision, action): (Option<u64>, Action),
+) -> Result<api::SaveArticleResponse, CliError> {
+    let request = api::SaveArticleRequest {
+        article_id: revision.map(|_| document.id()).unwrap_or_default(),
+        revision: revision.unwrap_or(0),
+        content: Some(document.content),
+        slug: document.slug,
+        language: document.language,
+        action: action.into(),
+        ..Default::default()
+    };
+    let hint = "to change it, pass the --revision that `antiphon knowledge show` reports";
+    (client.call(request).await).map_err(|error| match error.reason {
+        ErrorReason::AlreadyExists => CliError::from(error).with_hint(hint),
+        _ => error.into(),
+    })
+}
+
+pub(super) async fn save(args: KnowledgeSaveArgs) -> Result<(), CliError> {
+    let conn = CliConnection::from_args(&args.conn)?;
+    let file = std::path::absolute(&args.file)?;
+    let source = read(&file, file.parent().unwrap_or(&file), &args.language)?;
+    let action = match (args.publish, args.submit) {
+        (true, _) => Action::Publish,
+        (_, true) => Action::Submit,
+        _ => Action::Unspecified,
+    };
+    let document = upload_images(&conn.client, source).await?;
+    let saved = store(&conn.client, document, (args.revision, action)).await?;
+    match conn.output {
+        OutputFormat::Json => json::print("SaveArticleResponse", &saved)?,
+        OutputFormat::Table => outln!("{}", summary(&saved.article.unwrap_or_default())),
+    }
+    Ok(())
+}
+
+/// Returns the Markdown files in a folder and its subfolders. It skips hidden entries and links.
+fn markdown_files(folder: &Path) -> Result<Vec<PathBuf>, CliError> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(folder).map_err(|it| CliError::unreadable(folder, &it))? {
+        let entry = entry?;
+        let (name, kind) = (entry.file_name(), entry.file_type()?);
+        match name.to_string_lossy() {
+            name if name.starts_with('.') => {}
+            _ if kind.is_dir() => files.extend(markdown_files(&entry.path())?),
+            name if kind.is_file() && name.ends_with(".md") => files.push(entry.path()),
+            _ => {}
+        }
+    }
+    files.sort();
+    Ok(files)
+}
+
+/// Reads all files of an import. An article's draft comes after its published version.
+fn read_folder(args: &KnowledgeImportArgs) -> Result<Vec<Source>, CliError> {
+    let mut sources = BTreeMap::new();
+    for file in markdown_files(&args.folder)? {
+        let source = read(&file, &args.folder, &args.language)?;
+        let id = source.document.id();
+        if (sources.insert((id.clone(), source.document.is_draft), source)).is_some() {
+            let message = format!("{} is the second file for the article {id}", file.display());
+            return Err(CliError::usage(message).with_hint("rename it, or set its `slug`"));
+        }
+    }
+    if sources.is_empty() {
+        let message = format!("{} has no .md files", args.folder.display());
+        return Err(CliError::usage(message));
+    }
+    Ok(sources.into_values().collect())
+}
+
+/// Returns true if the cluster already has a document's content in the place where it would go.
+async fn is_stored(
+    client: &Client,
+    document: &Document,
+    article: &api::Article,
+) -> Result<bool, CliError> {
+    let version = match (document.is_draft, article.published_version) {
+        (true, _) => 0,
+        (false, 0) => return Ok(false),
+        (false, published) => published,
+    };
+    let stored = get(client, &article.article_id, version).await?.content;
+    let mut stored = stored.unwrap_or_default();
+    stored.body = (stored.body.replace("\r\n", "\n").trim_matches('\n')).to_owned();
+    Ok(stored == document.content)
+}
+
+pub(super) async fn import(args: KnowledgeImportArgs) -> Result<(), CliError> {
+    let conn = CliConnection::from_args(&args.conn)?;
+    let (client, sources) = (&conn.client, read_folder(&args)?);
+    let listed = list_all(client, Default::default()).await?.articles;
+    let by_id = listed.into_iter().map(|it| (it.article_id.clone(), it));
+    let mut articles = BTreeMap::from_iter(by_id);
+    let has_draft = |it: &&api::Article| it.state() != ArticleState::Published;
+    let drafts = articles.values().filter(has_draft);
+    let drafts = BTreeSet::from_iter(drafts.map(|it| it.article_id.clone()));
+    let (mut changes, mut unchanged) = (Vec::<Document>::new(), 0);
+    for source in sources {
+        let mut document = upload_images(client, source).await?;
+        document.is_draft |= args.draft;
+        let id = document.id();
+        // Publishing removes the stored draft, so the draft that follows must be written again.
+        let is_replaced = changes.last().is_some_and(|it| it.id() == id);
+        match articles.get(&id) {
+            Some(it) if !is_replaced && is_stored(client, &document, it).await? => unchanged += 1,
+            _ if drafts.contains(&id) && !args.replace_drafts => {
+                let message = format!("{id} has a draft in the cluster, so nothing was imported");
+                let hint = "publish or discard the draft, or use --replace-drafts";
+                return Err(CliError::new(message).with_hint(hint));
+            }
+            _ => changes.push(document),
+        }
+    }
+    let imported = changes.len();
+    for document in changes {
+        let revision = articles.get(&document.id()).map(|it| it.revision);
+        let action = match document.is_draft {
+            true => Action::Unspecified,
+            false => Action::Publish,
+        };
+        let saved = store(client, document, (revision, action)).await?.article;
+        articles.extend(saved.map(|it| (it.article_id.clone(), it)));
+    }
+    let files = pluralize(imported as u64, "file", "files");
+    let counts = serde_json::json!({ "imported": imported, "unchanged": unchanged });
+    match conn.output {
+        OutputFormat::Json => out!("{counts:#}\n"),
+        OutputFormat::Table => outln!("Imported {files}; {unchanged} unchanged."),
+    }
+    Ok(())
+}
+
+/// Writes a file within `folder`. The parts of its name come from the server.
+fn write(folder: &Path, name: &str, bytes: &[u8]) -> Result<(), CliError> {
+    if name.starts_with('.') || name.contains(['/', '\\', ':']) {
+        return Err(CliError::new(format!("{name} is not a safe file name")));
+    }
+    let path = folder.join(name);
+    let written = fs::create_dir_all(folder).and_then(|()| fs::write(&path, bytes));
+    written.map_err(|it| CliError::unwritable(&path, &it))
+}
+
+/// Writes a document and its images.
+async fn export_one(
+    client: &Client,
+    folder: &Path,
+    mut document: Document,
+) -> Result<(), CliError> {
+    let (parent, up) = match document.is_draft {
+        true => (folder.join(DRAFTS), "../"),
+        false => (folder.to_owned(), ""),
+    };
+    for source in image_sources(&document.content.body) {
+        let Some(id) = source.strip_prefix(IMAGE_PATH).filter(|id| id.len() == 64) else {
+            continue;
+        };
+        let request = api::GetArticleImageRequest {
+            image_id: id.to_owned(),
+        };
+        let image = client.call(request).await?;
+        let name = format!("{id}.{}", image.content_type.trim_start_matches("image/"));
+        write(&folder.join(IMAGES), &name, &image.data)?;
+        replace_source(
+            &mut document.content.body,
+            &source,
+            &format!("{up}{IMAGES}/{name}"),
+        );
+    }
+    write(
+        &parent,
+        &format!("{}.md", document.id()),
+        document.to_string().as_bytes(),
+    )
+}
+
+pub(super) async fn export(folder: &Path, conn: &ConnectionArgs) -> Result<(), CliError> {
+    let conn = CliConnection::from_args(conn)?;
+    if fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_some()) {
+        return Err(CliError::usage(format!(
+            "{} is not empty",
+            folder.display()
+        )));
+    }
+    let articles = list_all(&conn.client, Default::default()).await?.articles;
+    for article in &articles {
+        let published = Some(article.published_version).filter(|it| *it > 0);
+        let draft = (article.state() != ArticleState::Published).then_some(0);
+        for version in published.into_iter().chain(draft) {
+            let found = get(&conn.client, &article.article_id, version).await?;
+            export_one(&conn.client, folder, document(found, version)).await?;
+        }
+    }
+    let count = pluralize(articles.len() as u64, "article", "articles");
+    match conn.output {
+        OutputFormat::Json => out!("{:#}\n", serde_json::json!({ "articles": articles.len() })),
+        OutputFormat::Table => outln!("Exported {count} to {}.", folder.display()),
+    }
+    Ok(())
+}

@@ -1,0 +1,224 @@
+//! The commands of `antiphon ticket` that only read.
+
+use cli_core::connection::CliConnection;
+use cli_core::date::format_timestamp;
+use cli_core::error::{CliError, Exit, exit_for_missing_cells};
+use cli_core::table::{new_table, or_dash, render_table, truncate};
+use cli_kit::OutputFormat;
+use tickets::v1 as api;
+
+use super::print;
+use crate::args::ticket::ListArgs;
+
+/// Converts an enum value such as `SlaWarning` to `sla warning`.
+pub(super) fn label(value: impl std::fmt::Debug) -> String {
+    let mut words = String::new();
+    for letter in format!("{value:?}").chars() {
+        words.extend(letter.is_uppercase().then_some(' '));
+        words.push(letter.to_ascii_lowercase());
+    }
+    words.trim_start().to_owned()
+}
+
+fn sla(ticket: &api::Ticket) -> String {
+    match &ticket.sla {
+        Some(sla) if sla.breached => "missed".to_owned(),
+        Some(sla) if sla.due_wall_ms != 0 => format_timestamp(sla.due_wall_ms),
+        _ => String::new(),
+    }
+}
+
+fn print_tickets(tickets: &[api::Ticket]) {
+    let mut table = new_table(&[
+        "ID",
+        "STATUS",
+        "PRIORITY",
+        "DEPARTMENT",
+        "ASSIGNEE",
+        "SLA",
+        "SUBJECT",
+    ]);
+    for it in tickets {
+        let (status, priority, subject) = (
+            label(it.status()),
+            label(it.priority()),
+            truncate(&it.subject, 60),
+        );
+        let row = [
+            &it.ticket_id,
+            &status,
+            &priority,
+            &it.department,
+            &it.assignee,
+            &sla(it),
+            &subject,
+        ];
+        table.add_row(row.map(|cell| or_dash(cell)));
+    }
+    out!("{}", render_table(&table));
+}
+
+pub(super) async fn list(args: ListArgs) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(&args.conn)?;
+    let filter = api::TicketFilter {
+        conditions: Some(api::TicketConditions {
+            statuses: args.status.iter().map(|it| *it as i32).collect(),
+            departments: Vec::from_iter(args.department),
+            tags: Vec::from_iter(args.tag),
+            ..Default::default()
+        }),
+        assignee: args.assignee,
+        query: args.query.unwrap_or_default(),
+        account: args.account.unwrap_or_default(),
+        customer: args.customer.unwrap_or_default(),
+        problem_id: args.problem.unwrap_or_default(),
+        ..Default::default()
+    };
+    let mut all = api::ListTicketsResponse::default();
+    while all.tickets.len() < args.limit as usize {
+        let request = api::ListTicketsRequest {
+            view_id: args.view.clone().unwrap_or_default(),
+            filter: Some(filter.clone()),
+            page_size: args.limit - all.tickets.len() as u32,
+            page_token: all.next_page_token,
+        };
+        let page = conn.client.call(request).await?;
+        all.tickets.extend(page.tickets);
+        (all.next_page_token, all.missing_cells) = (page.next_page_token, page.missing_cells);
+        if all.next_page_token.is_empty() || !all.missing_cells.is_empty() {
+            break;
+        }
+    }
+    match conn.output {
+        OutputFormat::Json => print::<api::ListTicketsRequest>(&all)?,
+        OutputFormat::Table => print_tickets(&all.tickets),
+    }
+    Ok(exit_for_missing_cells(&all.missing_cells))
+}
+
+fn print_details(it: &api::Ticket) {
+    let customer = format!("{} {} {}", it.customer_name, it.account, it.customer);
+    let mut rows = Vec::from(
+        [
+            ("subject", it.subject.clone()),
+            ("status", label(it.status())),
+            ("priority", label(it.priority())),
+            ("type", it.r#type.clone()),
+            ("department", format!("{}, tier {}", it.department, it.tier)),
+            ("assignee", it.assignee.clone()),
+            ("customer", customer.trim().to_owned()),
+            ("sla", sla(it)),
+            ("tags", it.tags.join(", ")),
+            ("conversations", it.conversation_ids.join(", ")),
+            ("problem", it.problem_id.clone()),
+            ("sub-task of", it.parent_id.clone()),
+            ("revision", it.revision.to_string()),
+        ]
+        .map(|(name, value)| (name.to_owned(), value)),
+    );
+    rows.extend(std::collections::BTreeMap::from_iter(it.fields.clone()));
+    for it in &it.compensations {
+        let value = format!(
+            "{} {} minor units, {}",
+            it.amount_minor,
+            it.currency,
+            label(it.state())
+        );
+        rows.push((format!("compensation {}", it.number), value));
+    }
+    for it in &it.follow_ups {
+        let value = format!(
+            "{} by {}, {}",
+            format_timestamp(it.due_wall_ms),
+            it.user,
+            label(it.state())
+        );
+        rows.push((format!("follow-up {}", it.number), value));
+    }
+    let mut table = new_table(&["TICKET", &it.ticket_id]);
+    for (name, value) in rows.into_iter().filter(|row| !row.1.is_empty()) {
+        table.add_row([name, value]);
+    }
+    out!("{}\n", render_table(&table));
+}
+
+pub(super) async fn show(conn: &CliConnection, ticket_id: String) -> Result<Exit, CliError> {
+    let request = |before_sequence| api::GetTicketRequest {
+        ticket_id: ticket_id.clone(),
+        before_sequence,
+    };
+    let mut found = conn.client.call(request(0)).await?;
+    while let Some(first) = found.entries.first().filter(|_| found.has_earlier_entries) {
+        let earlier = conn.client.call(request(first.sequence)).await?;
+        found.has_earlier_entries = earlier.has_earlier_entries;
+        found.entries.splice(..0, earlier.entries);
+    }
+    if matches!(conn.output, OutputFormat::Json) {
+        return print::<api::GetTicketRequest>(&found).map(|()| Exit::Ok);
+    }
+    print_details(&found.ticket.unwrap_or_default());
+    let mut table = new_table(&["TIME", "BY", "WHAT", "DETAILS"]);
+    for it in found.entries {
+        let what = match it.kind() {
+            api::EntryKind::Comment if it.public => "public comment".to_owned(),
+            api::EntryKind::Comment => "internal comment".to_owned(),
+            kind => label(kind),
+        };
+        let by = match it.actor_name.is_empty() {
+            true => label(it.actor_kind()),
+            false => it.actor_name,
+        };
+        let changes = it
+            .changes
+            .iter()
+            .map(|it| format!("{}: {}", it.field, or_dash(&it.to)));
+        let files = it.attachments.into_iter().map(|file| file.name);
+        let details = changes
+            .chain([it.text])
+            .chain(files)
+            .filter(|it| !it.is_empty());
+        table.add_row([
+            format_timestamp(it.wall_ms),
+            by,
+            what,
+            Vec::from_iter(details).join("; "),
+        ]);
+    }
+    out!("{}", render_table(&table));
+    if !found.subtasks.is_empty() {
+        out!("\nSub-tasks:\n");
+        print_tickets(&found.subtasks);
+    }
+    Ok(Exit::Ok)
+}
+
+pub(super) async fn views(conn: &CliConnection) -> Result<Exit, CliError> {
+    let listed = conn.client.call(api::ListTicketViewsRequest {}).await?;
+    let mut table = new_table(&["ID", "NAME", "TICKETS"]);
+    for it in &listed.views {
+        let count = format!("{}{}", it.count, if it.has_more { "+" } else { "" });
+        table.add_row([&it.view_id, &it.name, &count]);
+    }
+    match conn.output {
+        OutputFormat::Json => print::<api::ListTicketViewsRequest>(&listed)?,
+        OutputFormat::Table => out!("{}", render_table(&table)),
+    }
+    Ok(exit_for_missing_cells(&listed.missing_cells))
+}
+
+pub(super) async fn notifications(conn: &CliConnection) -> Result<Exit, CliError> {
+    let listed = conn
+        .client
+        .call(api::ListTicketNotificationsRequest {})
+        .await?;
+    let mut table = new_table(&["TIME", "WHAT", "TICKET", "SUBJECT"]);
+    for it in &listed.notifications {
+        let (time, what) = (format_timestamp(it.wall_ms), label(it.kind()));
+        table.add_row([&time, &what, &it.ticket_id, &truncate(&it.subject, 60)]);
+    }
+    match conn.output {
+        OutputFormat::Json => print::<api::ListTicketNotificationsRequest>(&listed)?,
+        OutputFormat::Table => out!("{}", render_table(&table)),
+    }
+    Ok(exit_for_missing_cells(&listed.missing_cells))
+}

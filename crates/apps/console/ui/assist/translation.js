@@ -1,0 +1,142 @@
+// Live translation: the transcript with both languages, the switch above the composer, and translated replies.
+
+import { Checkbox } from "../components/field.js";
+import { icon } from "../components/icon.js";
+import { errorText } from "../components/states.js";
+import { Transcript } from "../components/transcript.js";
+import { ApiError } from "../lib/connect.js";
+import { connection } from "../lib/connection.js";
+import { useQuery } from "../lib/hooks.js";
+import { language, stripBidiControls } from "../lib/i18n.js";
+import { html, useEffect, useMemo, useRef, useState } from "../lib/preact.js";
+import { t } from "./messages.js";
+import { MODEL_CALL, optionsOf, setTranslation, translationOf } from "./options.js";
+
+/** @typedef {Parameters<typeof Transcript>[0]} TranscriptProps */
+
+/** How many of the latest messages are translated when an agent joins. */
+const MESSAGES_MAX = 30;
+
+/** Returns the translation of a reply, whose original the cluster has then stored. @param {assist.TranslateReplyRequest} request */
+export async function translateReply(request) {
+  const { translation } = await connection.call("AssistService/TranslateReply", request, MODEL_CALL).catch((error) => {
+    throw new ApiError({ message: t("replyFailed", { reason: errorText(error) }) });
+  });
+  return translation?.text ?? "";
+}
+
+/** @param {string} conversationId @param {AbortSignal} signal */
+async function loadStored(conversationId, signal) {
+  const load = (/** @type {string} */ pageToken) => connection.call("AssistService/ListTranslations", { conversationId, pageToken }, { signal });
+  let page = await load("");
+  const { translations, enabled } = page;
+  while (page.nextPageToken) translations.push(...(page = await load(page.nextPageToken)).translations);
+  return { translations, enabled };
+}
+
+/**
+ * Returns what staff read instead of each message, by sequence number. What an agent typed is shown only with the
+ * message that has exactly its translation.
+ * @param {api.TranscriptItem[]} items @param {assist.Translation[]} translations Later ones take precedence.
+ */
+function readingsOf(items, translations) {
+  const byKey = new Map(translations.map((it) => [it.messageId ? `reply ${it.messageId}` : it.sequence, it]));
+  /** @type {Map<Int64, import("../components/transcript-rows.js").Reading>} */
+  const readings = new Map();
+  for (const { sequence, message } of byKey.size > 0 ? items : []) {
+    const [translated, reply] = [byKey.get(sequence), message?.author?.kind === "KIND_AGENT" && byKey.get(`reply ${message.requestId}`)];
+    if (translated) readings.set(sequence, { text: translated.text, lang: translated.language, caption: t("original") });
+    else if (reply && reply.text === message?.text) readings.set(sequence, { text: reply.original, lang: "", caption: t("sentAs") });
+  }
+  return readings;
+}
+
+/** Loads the stored translations, and again after each new item while translation is enabled. @param {TranscriptProps} props */
+function useStored({ conversation: { conversationId }, items }) {
+  const query = useQuery((signal) => loadStored(conversationId, signal), [conversationId]);
+  const count = useRef(items.length);
+  useEffect(() => {
+    if (count.current === items.length || query.data?.enabled === false) return;
+    count.current = items.length;
+    query.reload();
+  }, [items.length]);
+  return query;
+}
+
+/** A transcript with the translations that its agents saw and what they typed. @param {TranscriptProps} props */
+export function TranslatedTranscript(props) {
+  const translations = useStored(props).data?.translations;
+  const readings = useMemo(() => readingsOf(props.items, translations ?? []), [props.items, translations, language.value]);
+  return html`<${Transcript} ...${props} readings=${readings} />`;
+}
+
+/**
+ * Translates the latest messages one at a time, newest first. A failure pauses this until the next message or `retry`.
+ * @param {TranscriptProps} props @param {assist.Translation[] | undefined} stored @param {string | undefined} into
+ */
+function useLiveTranslation({ conversation: { conversationId }, items }, stored, into) {
+  const [added, setAdded] = useState(/** @type {assist.Translation[]} */ ([]));
+  /** The messages that are too long to translate. */
+  const [skipped, setSkipped] = useState(/** @type {Int64[]} */ ([]));
+  const [failure, setFailure] = useState(/** @type {{error: ApiError, count: number} | undefined} */ (undefined));
+  const [isBusy, setBusy] = useState(false);
+  const all = useMemo(() => [...(stored ?? []), ...added], [stored, added]);
+  const error = into && failure?.count === items.length ? failure.error : undefined;
+  const isWanted = (/** @type {api.TranscriptItem} */ { sequence, message }) =>
+    (message?.author?.kind === "KIND_CUSTOMER" || message?.author?.kind === "KIND_BOT") && message.text.trim() &&
+    !skipped.includes(sequence) && !all.some((it) => it.sequence === sequence && it.language === into);
+  const sequence = into && stored && !error && !isBusy ? items.slice(-MESSAGES_MAX).findLast(isWanted)?.sequence : undefined;
+  useEffect(() => {
+    if (!sequence) return;
+    setBusy(true);
+    connection.call("AssistService/TranslateMessage", { conversationId, sequence, language: into }, MODEL_CALL).then(
+      ({ translation }) => setAdded((old) => old.concat(translation ?? [])),
+      (error) => (error.reason === "MESSAGE_TOO_LARGE" ? setSkipped((old) => [...old, sequence]) : setFailure({ error, count: items.length })),
+    ).finally(() => setBusy(false));
+  }, [sequence, into]);
+  return { all, isBusy, error, hasSkipped: skipped.length > 0, retry: () => setFailure(undefined) };
+}
+
+/** @param {string} tag */
+function languageName(tag) {
+  try {
+    return new Intl.DisplayNames([language.value], { type: "language" }).of(tag) ?? tag;
+  } catch {
+    return stripBidiControls(tag);
+  }
+}
+
+/** @param {{id: string, live: ReturnType<typeof useLiveTranslation>}} props */
+function TranslationBar({ id, live }) {
+  const [options, active] = [optionsOf(id), translationOf(id)];
+  if (!active && !options?.features?.translation) {
+    return options?.needsTranslation ? html`<p class="translation-bar toned warn" role="status">${icon("languages")}${t("unavailable")}</p>` : null;
+  }
+  const staff = options?.staffLanguage || active?.staff || language.value;
+  const tags = [...new Set([options?.customerLanguage, ...(options?.languages ?? []), active?.customer])].flatMap((tag) => tag || []);
+  const turnOn = (customer = options?.customerLanguage || tags.find((tag) => !staff.startsWith(tag)) || staff) => setTranslation(id, { staff, customer });
+  const problem = live.error ? t("messagesFailed", { reason: errorText(live.error) }) : active && live.hasSkipped ? t("tooLong") : "";
+  return html`<div class="translation-bar" role="group" aria-label=${t("translation")}>
+    ${icon("languages")}
+    <${Checkbox} label=${t("translate")} checked=${!!active} onChange=${() => (active ? setTranslation(id, "off") : turnOn())} />
+    ${active && html`<label class="row muted">${t("repliesIn")}<span class="input">
+      <select value=${active.customer} onChange=${(/** @type {{currentTarget: HTMLSelectElement}} */ event) => turnOn(event.currentTarget.value)}>
+        ${tags.map((tag) => html`<option key=${tag} value=${tag}>${languageName(tag)}</option>`)}
+      </select>
+    </span></label>`}
+    ${live.isBusy && html`<span class="muted">${t("translating")}</span>`}
+    ${problem && html`<p class="problem wrap toned bad" role="alert">${problem}${" "}
+      ${live.error && html`<button type="button" class="btn small" onClick=${live.retry}>${t("retry")}</button>`}
+    </p>`}
+  </div>`;
+}
+
+/** The transcript of the agent's own conversation, with the translation switch while it is open. @param {TranscriptProps & {isOpen: boolean}} props */
+export function DeskTranscript({ isOpen, ...props }) {
+  const id = props.conversation.conversationId;
+  const { data, error } = useStored(props);
+  const stored = useMemo(() => data?.translations ?? (error && []), [data, error]);
+  const live = useLiveTranslation(props, stored, isOpen ? translationOf(id)?.staff : undefined);
+  const readings = useMemo(() => readingsOf(props.items, live.all), [props.items, live.all, language.value]);
+  return html`<${Transcript} ...${props} readings=${readings} />${isOpen && html`<${TranslationBar} id=${id} live=${live} />`}`;
+}

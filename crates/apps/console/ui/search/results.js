@@ -1,0 +1,133 @@
+// The four groups of results. Each calls its own service, so one that fails or is slow does not affect the others.
+
+import { hasRole } from "../app/session.js";
+import { Dialog } from "../components/dialog.js";
+import { PartialBanner, whenLoaded } from "../components/states.js";
+import { plain } from "../components/text.js";
+import { Transcript } from "../components/transcript.js";
+import { useTranscript } from "../conversations/reader.js";
+import { StateBadge, customerName } from "../conversations/summary.js";
+import { Match } from "../customers/search.js";
+import { profilePath } from "../customers/summary.js";
+import { connection } from "../lib/connection.js";
+import { dateTime } from "../lib/format.js";
+import { useQuery } from "../lib/hooks.js";
+import { html, useState } from "../lib/preact.js";
+import { t } from "./messages.js";
+
+/** @typedef {import("../lib/preact.js").Children} Children */
+/** @typedef {{rows: Children[], missingCells?: string[]}} Found */
+
+/** The most results of one group. */
+const ROWS_MAX = 20;
+/** The most pages that are read to fill a group. A page can be short or empty. */
+const PAGES_MAX = 5;
+
+/** @param {{title: string, load: (signal: AbortSignal) => Promise<Found>}} props */
+function Group({ title, load }) {
+  const result = useQuery(load, []);
+  const count = result.data?.rows.length;
+  const summary = count === undefined ? "" : count >= ROWS_MAX ? t("first", { count: ROWS_MAX }) : t("found", { count });
+  return html`<section class="card" aria-label=${title}>
+    <header><h2 class="grow">${title}</h2><span class="muted sm" role="status">${summary}</span></header>
+    ${whenLoaded(result, ({ rows, missingCells = [] }) => html`<${PartialBanner} cells=${missingCells} />
+      ${rows.length > 0
+        ? html`<ul>${rows.slice(0, ROWS_MAX).map((row) => html`<li>${row}</li>`)}</ul>`
+        : html`<p class="muted none">${t("none")}</p>`}`)}
+  </section>`;
+}
+
+/** @param {{title: string, badge?: Children, facts: string[], text?: Children}} props */
+function Hit({ title, badge, facts, text }) {
+  return html`<span class="grow">
+    <span class="row"><b class="clip">${plain(title)}</b>${badge}</span>
+    ${text && html`<span class="excerpt">${text}</span>`}
+    <span class="clip muted sm">${plain(facts.filter(Boolean).join(" · "))}</span>
+  </span>`;
+}
+
+/**
+ * Reads pages until a group is full, and drops repeated items.
+ * @template {{nextPageToken: string, missingCells: string[]}} Page
+ * @param {(pageToken: string) => Promise<Page>} read @param {(page: Page) => [string, Children][]} rowsOf
+ * @returns {Promise<Found>}
+ */
+async function readPages(read, rowsOf) {
+  const [rows, missing] = [/** @type {Map<string, Children>} */ (new Map()), /** @type {Set<string>} */ (new Set())];
+  for (let pages = 0, token = ""; pages === 0 || (token && pages < PAGES_MAX && rows.size < ROWS_MAX); pages++) {
+    const page = await read(token);
+    rowsOf(page).forEach(([id, row]) => rows.set(id, row));
+    page.missingCells.forEach((cell) => missing.add(cell));
+    token = page.nextPageToken;
+  }
+  return { rows: [...rows.values()], missingCells: [...missing] };
+}
+
+/** @param {{query: string}} props */
+export function Articles({ query }) {
+  /** @param {AbortSignal} signal */
+  async function load(signal) {
+    const { hits } = await connection.call("KnowledgeService/SearchArticles", { query, limit: ROWS_MAX }, { signal });
+    const rows = hits.map(({ article, excerpt }) => article && html`<a class="hit" href="/knowledge/${encodeURIComponent(article.articleId)}">
+      <${Hit} title=${article.title} facts=${[article.category, article.language]} text=${plain(excerpt)}
+        badge=${article.internal && html`<span class="badge warn">${t("internal")}</span>`} />
+    </a>`);
+    return { rows };
+  }
+  return html`<${Group} title=${t("articles")} load=${load} />`;
+}
+
+/** @param {{query: string}} props */
+export function Tickets({ query }) {
+  const load = (/** @type {AbortSignal} */ signal) => readPages(
+    (pageToken) => connection.call("TicketService/ListTickets", { filter: { query }, pageSize: ROWS_MAX, pageToken }, { signal }),
+    (page) => page.tickets.map((ticket) => [ticket.ticketId, html`<a class="hit" href="/tickets/${encodeURIComponent(ticket.ticketId)}">
+      <${Hit} title=${ticket.subject} facts=${[ticket.ticketId, ticket.customerName, ticket.department, ticket.assigneeName]} />
+    </a>`]),
+  );
+  return html`<${Group} title=${t("tickets")} load=${load} />`;
+}
+
+/** @param {{query: string}} props */
+export function Customers({ query }) {
+  const load = (/** @type {AbortSignal} */ signal) => readPages(
+    (pageToken) => connection.call("CustomerService/SearchCustomers", { query, pageToken }, { signal }),
+    (page) => page.customers.map((customer) =>
+      [customer.customerId, html`<a class="hit" href=${profilePath(customer.customerId)}><${Match} customer=${customer} /></a>`]),
+  );
+  return html`<${Group} title=${t("customers")} load=${load} />`;
+}
+
+/** @param {{conversation: api.ConversationSummary, onClose: () => void}} props */
+function TranscriptDialog({ conversation, onClose }) {
+  const transcript = useTranscript(conversation.conversationId);
+  return html`<${Dialog} wide title=${plain(customerName(conversation))} description=${conversation.conversationId} onClose=${onClose}>
+    <div class="profile-transcript">
+      ${whenLoaded(transcript, ({ items, notes }) => html`<${Transcript} conversation=${conversation} items=${items} notes=${notes} />`)}
+    </div>
+  <//>`;
+}
+
+/** @param {{query: string}} props */
+export function Conversations({ query }) {
+  const [opened, setOpened] = useState(/** @type {api.ConversationSummary | undefined} */ (undefined));
+  /** @param {search.TranscriptMatch} match */
+  function row({ conversation, snippet, fromNote }) {
+    if (!conversation) return null;
+    const { conversationId, openedWallMs, queue, agent } = conversation;
+    const hit = html`<${Hit} title=${customerName(conversation)} badge=${html`<${StateBadge} conversation=${conversation} />`}
+      facts=${[conversationId, dateTime(openedWallMs, { year: "numeric" }), queue, agent]}
+      text=${html`${fromNote && html`<span class="badge warn">${t("note")}</span> `}${plain(snippet)}`} />`;
+    // Agents cannot open the conversations screen.
+    return hasRole("ROLE_SUPERVISOR")
+      ? html`<a class="hit" href="/conversations/${encodeURIComponent(conversationId)}">${hit}</a>`
+      : html`<button type="button" class="hit" onClick=${() => setOpened(conversation)}>${hit}</button>`;
+  }
+  /** @param {AbortSignal} signal */
+  async function load(signal) {
+    const { matches, missingCells } = await connection.call("SearchService/SearchTranscripts", { query, limit: ROWS_MAX }, { signal });
+    return { rows: matches.map(row), missingCells };
+  }
+  return html`<${Group} title=${t("conversations")} load=${load} />
+    ${opened && html`<${TranscriptDialog} conversation=${opened} onClose=${() => setOpened(undefined)} />`}`;
+}

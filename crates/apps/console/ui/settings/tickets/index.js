@@ -1,0 +1,122 @@
+// The settings of tickets. All sections edit one object, which has one revision.
+
+import { whenLoaded } from "../../components/states.js";
+import { toast, toastError } from "../../components/toast.js";
+import { ApiError } from "../../lib/connect.js";
+import { useQuery } from "../../lib/hooks.js";
+import { html } from "../../lib/preact.js";
+import { catalog, refreshCatalog, write } from "../../tickets/data.js";
+import { staffOptions } from "../../tickets/fields.js";
+import { minorUnits } from "../../tickets/labels.js";
+import { confirmAction, showForm } from "../kit/dialogs.js";
+import { field } from "../kit/draft.js";
+import { list } from "../kit/list.js";
+import { AddButton, Page, RevisionForm } from "../kit/page.js";
+import { t as shared } from "../messages.js";
+import { LISTS } from "./lists.js";
+import { t } from "./messages.js";
+
+/** @typedef {keyof typeof LISTS} ListName */
+/** @typedef {{name?: string}} Entry */
+
+/** @param {Input<tickets.TicketSettings>} settings @param {Int64} revision */
+const store = (settings, revision) => write("TicketService/SetTicketSettings", { settings, revision });
+
+/**
+ * Changes one list in the newest settings. This fails only if another person has changed or removed the same entry.
+ * @param {ListName} name @param {Entry | undefined} original @param {(entries: Entry[], at: number) => Entry[]} change
+ */
+async function changeList(name, original, change) {
+  const { settings, revision } = await refreshCatalog();
+  const entries = /** @type {Entry[]} */ (settings?.[name] ?? []);
+  const at = entries.findIndex((entry) => JSON.stringify(entry) === JSON.stringify(original));
+  if (original && at < 0) throw new ApiError({ reason: "CONFLICT" });
+  await store({ ...settings, [name]: change(entries, at) }, revision);
+  await refreshCatalog();
+  toast(shared("saved"));
+}
+
+/** Opens the form for an entry, or for a new one. @param {ListName} name @param {Entry} [entry] */
+function edit(name, entry) {
+  const { blank, fields, tidy = (values) => values } = /** @type {import("./lists.js").ListSpec<Entry>} */ (LISTS[name]);
+  const initial = entry ?? blank;
+  showForm({
+    title: entry?.name ?? t(`${name}Add`), description: t(`${name}Text`), wide: true, initial, fields: fields(initial),
+    submit: (values) => changeList(name, entry, (entries, at) => (entry ? entries.with(at, tidy(values)) : [...entries, tidy(values)])),
+  });
+}
+
+/** @param {ListName} name @param {Entry} entry @param {boolean} isFirst */
+function actions(name, entry, isFirst) {
+  const moveUp = () => changeList(name, entry, (entries, at) => entries.toSpliced(at, 1).toSpliced(Math.max(0, at - 1), 0, entry)).catch(toastError);
+  const remove = () => confirmAction(shared("removeQuestion", { name: entry.name ?? "" }), t("removeText"), shared("remove"),
+    () => changeList(name, entry, (entries, at) => entries.toSpliced(at, 1)));
+  return /** @type {(import("../../components/menu.js").MenuItem | false)[]} */ ([
+    { label: shared("edit"), icon: "pencil", onSelect: () => edit(name, entry) },
+    !isFirst && { label: t("moveUp"), icon: "arrow-up", onSelect: moveUp },
+    { label: shared("remove"), icon: "trash-2", onSelect: remove },
+  ]);
+}
+
+/** @param {{name: ListName}} props */
+function Entries({ name }) {
+  const rows = /** @type {Entry[]} */ (catalog.value?.settings?.[name] ?? []);
+  return html`<section class="ticket-list stack" aria-label=${t(name)}>
+    <div class="row">
+      <div class="grow"><h2>${t(name)}</h2><p class="soft">${t(`${name}Text`)}</p></div>
+      <${AddButton} label=${t(`${name}Add`)} onClick=${() => edit(name)} />
+    </div>
+    ${list({
+      label: t("listOf", { name: t(name) }), rows, name: (entry) => entry.name ?? "", actions: (entry) => actions(name, entry, entry === rows[0]),
+      columns: [[shared("name"), (entry) => entry.name ?? ""], .../** @type {import("./lists.js").ListSpec<Entry>} */ (LISTS[name]).columns()],
+      empty: { icon: "ticket", title: shared("nothingYet") },
+    })}
+  </section>`;
+}
+
+/** Returns the view of a section with some lists. @param {Parameters<typeof t>[0]} title @param {ListName[]} names */
+function listsView(title, names) {
+  return () => html`<${Page} title=${t(title)}>
+    ${whenLoaded(useQuery(refreshCatalog, []), () => names.map((name) => html`<${Entries} key=${name} name=${name} />`))}
+  <//>`;
+}
+
+async function loadLimits() {
+  const { settings, revision } = await refreshCatalog();
+  return { revision, settings: { ...settings, limit: Number(settings?.compensationLimitMinor) / minorUnits(settings?.currency ?? "EUR") } };
+}
+
+/** @param {Awaited<ReturnType<typeof loadLimits>>["settings"]} form @param {Int64} revision */
+function saveLimits({ limit, ...settings }, revision) {
+  return store({ ...settings, compensationLimitMinor: Math.round(limit * minorUnits(settings.currency ?? "EUR")) }, revision);
+}
+
+function Limits() {
+  /** @param {"closeAfterDays" | "retentionDays"} name @param {number} max */
+  const days = (name, max) => field(name, t(name), { kind: "number", attributes: { required: true, min: 1, max } });
+  const groups = () => [
+    { title: t("compensation"), text: t("compensationText"), fields: [
+      field("limit", t("limit"), { kind: "number", attributes: { required: true, min: 0, max: 1e9, step: "any" } }),
+      field("currency", t("currency"), { hint: t("currencyHint"), attributes: { required: true, pattern: "[A-Z]{3}" } }),
+    ] },
+    { title: t("productTeam"), text: t("productTeamText"), fields: [field("productTeam", t("members"), { kind: "checks", options: staffOptions() })] },
+    { title: t("levels"), text: t("levelsText"), fields: [field("levelAttribute", t("levelAttribute"))] },
+    { title: t("lifetime"), fields: [days("closeAfterDays", 365), days("retentionDays", 3_650)] },
+  ];
+  return html`<${Page} title=${t("limits")}>
+    ${whenLoaded(useQuery(loadLimits, []), (initial) => html`<${RevisionForm} groups=${groups()} initial=${initial} load=${loadLimits} save=${saveLimits} />`)}
+  <//>`;
+}
+
+const SECTIONS = /** @type {const} */ ([
+  ["departments", "departmentsTitle", "users", listsView("departmentsTitle", ["departments"])],
+  ["ticket-fields", "fieldsTitle", "list", listsView("fieldsTitle", ["types", "fields"])],
+  ["ticket-rules", "rulesTitle", "route", listsView("rulesTitle", ["dispatchRules", "automationRules", "conversationRules"])],
+  ["sla", "slaTitle", "timer", listsView("slaTitle", ["slaPolicies"])],
+  ["ticket-limits", "limits", "ticket", Limits],
+]);
+
+/** Returns the group of sections for the settings screen. */
+export function ticketSections() {
+  return { title: t("tickets"), sections: SECTIONS.map(([name, title, icon, View]) => ({ name, title: t(title), icon, View })) };
+}

@@ -1,0 +1,65 @@
+// The list of answered surveys, and the parts that show one survey.
+
+import { icon } from "../components/icon.js";
+import { Empty, ErrorBanner, PartialBanner, whenLoaded } from "../components/states.js";
+import { plain } from "../components/text.js";
+import { FoldedText } from "../components/transcript.js";
+import { connection } from "../lib/connection.js";
+import { UNKNOWN, dateTime } from "../lib/format.js";
+import { useQuery } from "../lib/hooks.js";
+import { html, useState } from "../lib/preact.js";
+import { t } from "./messages.js";
+
+export const QUESTIONS = /** @type {const} */ (["score", "speed", "resolution", "attitude"]);
+const POLL_MS = 3_000;
+
+/** @param {number} score */
+export const toneOf = (score) => (score >= 4 ? "ok" : score === 3 ? "warn" : score > 0 ? "bad" : "neutral");
+
+/** The comment, the detailed scores and the follow-up of a survey. @param {{survey: surveys.Survey}} props */
+export function AnswerDetails({ survey: { answers, language, followUpTicketId } }) {
+  const details = QUESTIONS.slice(1).filter((name) => answers?.[name]);
+  return html`${answers?.comment && html`<div class="soft"><${FoldedText} text=${answers.comment} lang=${language} characters=${200} lines=${4} /></div>`}
+    ${(details.length > 0 || followUpTicketId) && html`<p class="survey-details">
+      ${details.map((name) => html`<span key=${name} class="badge outline">${t(name)} ${answers?.[name]}/5</span>`)}
+      ${followUpTicketId && html`<a class="link sm" href="/tickets/${followUpTicketId}">${t("followUp", { id: followUpTicketId })}</a>`}
+    </p>`}`;
+}
+
+/** @param {{survey: surveys.Survey}} props */
+function Answer({ survey }) {
+  const { surveyId, aboutTicket, customerName, agentName, queue, account, answeredWallMs } = survey;
+  const score = survey.answers?.score ?? 0;
+  return html`<li class="answer">
+    <span class="tile num ${toneOf(score)}" role="img" aria-label=${score ? t("outOfFive", { score }) : t("noScore")}>${score || UNKNOWN}</span>
+    <div>
+      <p class="row">
+        <b class="clip">${plain(customerName || t("customer"))}</b>
+        <a class="link sm" href="/${aboutTicket ? "tickets" : "conversations"}/${surveyId}">${t(aboutTicket ? "ticket" : "conversation", { id: surveyId })}</a>
+        <time class="end muted sm">${dateTime(answeredWallMs)}</time>
+      </p>
+      <p class="clip muted sm">${plain([agentName, queue, account].filter(Boolean).join(" · "))}</p>
+      <${AnswerDetails} survey=${survey} />
+    </div>
+  </li>`;
+}
+
+/** @param {{filter: () => Partial<surveys.SurveyFilter>}} props */
+export function Answers({ filter }) {
+  const [tokens, setTokens] = useState(/** @type {string[]} */ ([]));
+  const pageToken = tokens.at(-1) ?? "";
+  const load = (/** @type {AbortSignal} */ signal) => connection.call("SurveyService/ListSurveys", { filter: filter(), pageToken }, { signal });
+  const query = useQuery(load, [pageToken], pageToken ? 0 : POLL_MS);
+  const next = query.data?.nextPageToken;
+  return html`<section class="card" aria-label=${t("answers")}>
+    <header><h2>${t("answers")}</h2></header>
+    ${whenLoaded(query, ({ surveys, missingCells }) => html`<${ErrorBanner} error=${query.error} /><${PartialBanner} cells=${missingCells} />
+      ${surveys.length === 0
+        ? html`<${Empty} icon="star" title=${t("empty")} text=${t("emptyText")} />`
+        : html`<ul>${surveys.map((survey) => html`<${Answer} key=${survey.surveyId} survey=${survey} />`)}</ul>`}`)}
+    ${(pageToken || next) && html`<footer>
+      <button type="button" class="btn small" disabled=${!pageToken} onClick=${() => setTokens(tokens.slice(0, -1))}>${icon("chevron-left")}${t("newer")}</button>
+      <button type="button" class="btn small" disabled=${!next} onClick=${() => next && setTokens([...tokens, next])}>${t("older")}${icon("chevron-right")}</button>
+    </footer>`}
+  </section>`;
+}

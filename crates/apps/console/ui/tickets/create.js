@@ -1,0 +1,78 @@
+// The form for a new ticket, sub-task or problem.
+
+import { navigate } from "../app/router.js";
+import { Dialog } from "../components/dialog.js";
+import { whenLoaded } from "../components/states.js";
+import { toast } from "../components/toast.js";
+import { addressText } from "../customers/summary.js";
+import { accounts } from "../desk/channels.js";
+import { useQuery } from "../lib/hooks.js";
+import { html } from "../lib/preact.js";
+import { Controls } from "../settings/kit/controls.js";
+import { field, named, useDraft } from "../settings/kit/draft.js";
+import { catalog, refreshCatalog, write } from "./data.js";
+import { REQUIRED, changeFields, customFields } from "./fields.js";
+import { ticketPath } from "./labels.js";
+import { t } from "./messages.js";
+
+/** `kind` and `identity` exist only in the form. @typedef {Input<tickets.CreateTicketRequest> & {kind?: string, identity?: string}} Values */
+/** What the ticket belongs to. Without any of these, the form asks. @typedef {{conversationId?: string, parentId?: string, profile?: customers.Customer}} Origin */
+
+/** @param {unknown} values */
+const hasCustomer = (values) => Object(values).kind !== "problem" && !Object(values).parentId;
+
+/** Returns the fields that say who the ticket is for. @param {Origin} origin */
+function customerFields({ conversationId, parentId, profile }) {
+  if (conversationId || parentId) return [];
+  const level = field("changes.customerLevel", t("customerLevel"), { when: hasCustomer, attributes: { maxlength: 128 } });
+  if (profile) {
+    return [field("identity", t("customer"), { options: profile.identities.map((it, at) => [String(at), `${addressText(it)} · ${it.account}`]) }), level];
+  }
+  const options = named(catalog.value?.accounts ?? []);
+  return [
+    field("kind", t("kind"), { options: [["", t("kindCustomer")], ["problem", t("kindProblem")]] }),
+    field("account", t("account"), { when: hasCustomer, options: [["", "–"], ...options], attributes: { required: true } }),
+    field("customer", t("customerAddress"), { when: hasCustomer, hint: t("customerAddressHint"), attributes: REQUIRED }),
+    field("customerName", t("customerName"), { when: hasCustomer, attributes: { maxlength: 128 } }),
+    level,
+  ];
+}
+
+/** @param {Values} values @param {customers.Customer} [profile] @returns {Input<tickets.CreateTicketRequest>} */
+function toRequest({ kind, identity, description, ...values }, profile) {
+  const [{ subject }, changes] = [values, { ...values.changes, customerLevel: undefined }];
+  if (kind === "problem") return { problem: true, subject, changes, description: description?.text ? { text: description.text } : undefined };
+  const chosen = profile?.identities[Number(identity)];
+  const customer = chosen && { account: chosen.account, customer: chosen.address, customerName: profile.details?.name };
+  return { ...values, ...customer, description: description?.text ? { ...description, public: description.public && !values.internal } : undefined };
+}
+
+/** A ticket from a conversation or a parent stays in the background. Any other one opens. @param {Origin & {onClose: () => void}} props */
+export function CreateDialog({ onClose, ...origin }) {
+  const { conversationId, parentId, profile } = origin;
+  const settings = useQuery(refreshCatalog, []);
+  const { type, priority, department, assignee, addTags } = changeFields(t("automatic"));
+  const fields = [
+    ...customerFields(origin),
+    field("subject", t("subject"), { attributes: { ...REQUIRED, maxlength: 256, dir: "auto", "data-wide": "" } }),
+    field("description.text", t("description"), { kind: "textarea", attributes: { rows: 4 } }),
+    field("description.public", t("publicDescription"), { kind: "flag", when: (values) => hasCustomer(values) && !Object(values).internal }),
+    field("internal", t("hideFromCustomer"), { kind: "flag", when: hasCustomer }),
+    type, priority, department, assignee, addTags,
+    ...(parentId ? [] : customFields(["changes", "fields"])),
+  ];
+  const hotline = conversationId || parentId || profile ? undefined : accounts.peek().find(({ channel }) => channel.startsWith("voice"));
+  const changes = { customerLevel: profile?.details?.level };
+  const draft = useDraft(/** @type {Values} */ ({ conversationId, parentId, account: hotline?.account, identity: "0", changes }), fields);
+  async function submit() {
+    const ticketId = (await write("TicketService/CreateTicket", toRequest(draft.values, profile))).ticket?.ticketId ?? "";
+    toast(t("ticketCreated", { id: ticketId }));
+    if (!conversationId && !parentId) navigate(ticketPath(ticketId));
+  }
+  return html`<div class="ticket-form">
+    <${Dialog} wide title=${t(parentId ? "addSubtask" : "newTicket")} submitLabel=${t("create")} disabled=${!catalog.value} onSubmit=${submit}
+      description=${t(parentId ? "subtaskText" : draft.values.kind === "problem" ? "problemText" : "newTicketText")} onClose=${onClose}>
+      ${whenLoaded({ ...settings, data: catalog.value }, () => html`<${Controls} fields=${fields} draft=${draft} />`)}
+    <//>
+  </div>`;
+}

@@ -1,0 +1,271 @@
+//! Calls the model endpoints on behalf of all services of a node.
+//!
+//! Invariants: an account's text goes only to endpoints within its residency. Errors, logs and
+//! metrics contain neither a prompt, a response, a URL nor a key.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use outbound::http::{read_body, root_cause};
+use parking_lot::Mutex;
+use proto_api::v1::{ErrorReason, Refusal};
+use requests::errors::{field_invalid, no_routing_config, refusal};
+use reqwest::header::CONTENT_TYPE;
+use serde_json::Value;
+use service_kit::{ChatReply, ChatRequest, Embeddings, Models, ServiceContext};
+use tokio::sync::{OnceCell, Semaphore};
+use tokio::time::{Instant, timeout_at};
+use types::ids::AccountId;
+use types::routing_config::Residency;
+
+use crate::circuit::Circuit;
+use crate::metrics::Metrics;
+use crate::protocol::{EmbeddingRequest, Operation, reported_tokens};
+use crate::stored::Endpoint;
+use crate::{model, settings};
+
+/// The most requests that a node has in progress for one operation of one endpoint.
+pub(crate) const CONCURRENT_REQUESTS_MAX: usize = 32;
+const EMBEDDED_TEXTS_MAX: usize = 64;
+
+/// Why a request has no result.
+#[derive(Debug)]
+pub(crate) enum Failure {
+    CircuitOpen,
+    Busy,
+    Timeout,
+    /// The endpoint refuses this request, for example because it exceeds the model's context. That
+    /// depends on a customer's text, so it does not count against the circuit.
+    Rejected(u16),
+    Failed(String),
+}
+
+impl Failure {
+    fn outcome(&self) -> &'static str {
+        match self {
+            Self::CircuitOpen => "circuit_open",
+            Self::Busy => "busy",
+            Self::Timeout => "timeout",
+            Self::Rejected(_) => "rejected",
+            Self::Failed(_) => "failed",
+        }
+    }
+}
+
+impl std::fmt::Display for Failure {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::CircuitOpen => f.write_str("it is paused after repeated failures"),
+            Self::Busy => f.write_str("too many requests are in progress"),
+            Self::Timeout => f.write_str("it did not respond in time"),
+            Self::Rejected(status) => write!(f, "it rejected the request (HTTP status {status})"),
+            Self::Failed(cause) => f.write_str(cause),
+        }
+    }
+}
+
+/// This node's state for one operation of one endpoint.
+struct Gate {
+    endpoint: Endpoint,
+    circuit: Mutex<Circuit>,
+    permits: Semaphore,
+}
+
+pub(crate) struct Client {
+    context: ServiceContext,
+    /// Created on first use.
+    http: OnceCell<reqwest::Client>,
+    /// By endpoint name and operation.
+    gates: Mutex<BTreeMap<(String, &'static str), Arc<Gate>>>,
+    metrics: Metrics,
+}
+
+impl Client {
+    pub(crate) fn new(context: ServiceContext, metrics: &telemetry::metrics::Registry) -> Self {
+        Self {
+            context,
+            http: OnceCell::new(),
+            gates: Mutex::default(),
+            metrics: Metrics::new(metrics),
+        }
+    }
+
+    /// Returns the endpoints that may receive an account's data, in order of preference. An account
+    /// that is no longer configured has none, because its residency is unknown.
+    pub(crate) fn endpoints<O: Operation>(
+        &self,
+        account: Option<&str>,
+    ) -> Result<Vec<Endpoint>, Refusal> {
+        let mut endpoints = settings::local(&self.context)?.endpoints;
+        (self.gates.lock()).retain(|(name, _), _| endpoints.iter().any(|it| it.name == *name));
+        let config = (self.context.cluster.routing_config()).ok_or_else(no_routing_config)?;
+        let residency = account.map_or(Some(Residency::ANYWHERE), |account| {
+            let account = config.channel_accounts.get(&AccountId::new(account).ok()?);
+            account.map(|account| &account.residency)
+        });
+        endpoints.retain(|it| !O::model(it).is_empty());
+        endpoints.retain(|it| residency.is_some_and(|residency| model::is_within(it, residency)));
+        Ok(endpoints)
+    }
+
+    /// Returns an endpoint's state, which starts afresh when the endpoint's settings change.
+    fn gate<O: Operation>(&self, endpoint: &Endpoint) -> Arc<Gate> {
+        let (mut gates, key) = (self.gates.lock(), (endpoint.name.clone(), O::NAME));
+        if let Some(gate) = gates.get(&key).filter(|gate| gate.endpoint == *endpoint) {
+            return gate.clone();
+        }
+        let gate = Arc::new(Gate {
+            endpoint: endpoint.clone(),
+            circuit: Mutex::default(),
+            permits: Semaphore::new(CONCURRENT_REQUESTS_MAX),
+        });
+        gates.insert(key, gate.clone());
+        gate
+    }
+
+    /// Tries the endpoints in order until one succeeds or the time is up.
+    async fn first_success<O: Operation>(
+        &self,
+        endpoints: &[Endpoint],
+        request: &O,
+        timeout: Duration,
+    ) -> Result<O::Output, Refusal> {
+        let deadline = Instant::now() + timeout;
+        let message = "no model endpoint may receive the data of this channel account";
+        let mut refused = refusal(ErrorReason::NotAllowed, message);
+        for endpoint in endpoints {
+            let failure = match self.attempt(endpoint, request, deadline, false).await {
+                Ok(output) => return Ok(output),
+                Err(failure) => failure,
+            };
+            let message = format!("the model endpoint {} failed: {failure}", endpoint.name);
+            refused = refusal(ErrorReason::NodeUnreachable, message);
+            if matches!(failure, Failure::Timeout) {
+                break;
+            }
+        }
+        Err(refused)
+    }
+
+    /// Makes one request, and records its outcome. A test is sent even if the circuit is open.
+    pub(crate) async fn attempt<O: Operation>(
+        &self,
+        endpoint: &Endpoint,
+        request: &O,
+        deadline: Instant,
+        is_test: bool,
+    ) -> Result<O::Output, Failure> {
+        let (gate, started) = (self.gate::<O>(endpoint), Instant::now());
+        let name = endpoint.name.as_str();
+        let result = match gate.permits.try_acquire() {
+            Err(_) => Err(Failure::Busy),
+            Ok(_) if !is_test && !gate.circuit.lock().admit(started) => Err(Failure::CircuitOpen),
+            Ok(_permit) => {
+                let result = timeout_at(deadline, self.exchange(endpoint, request)).await;
+                let seconds = (self.metrics.request_seconds).with_label_values(&[name, O::NAME]);
+                seconds.observe(started.elapsed().as_secs_f64());
+                result.unwrap_or(Err(Failure::Timeout))
+            }
+        };
+        match &result {
+            Ok(_) => gate.circuit.lock().record_success(),
+            Err(failure @ (Failure::Timeout | Failure::Failed(_))) => {
+                if gate.circuit.lock().record_failure(Instant::now()) {
+                    tracing::warn!(endpoint = name, %failure, "pausing a model endpoint");
+                }
+            }
+            Err(Failure::CircuitOpen | Failure::Busy | Failure::Rejected(_)) => {}
+        }
+        let outcome = result.as_ref().map_or_else(Failure::outcome, |_| "ok");
+        let labels = [name, O::NAME, outcome];
+        self.metrics.requests.with_label_values(&labels).inc();
+        result
+    }
+
+    async fn exchange<O: Operation>(
+        &self,
+        endpoint: &Endpoint,
+        request: &O,
+    ) -> Result<O::Output, Failure> {
+        let failed = |cause: &str| Failure::Failed(cause.to_owned());
+        let post = self.post(endpoint, O::PATH).await?;
+        let sent = post.body(request.body(endpoint).to_string()).send().await;
+        let response = sent.map_err(|error| Failure::Failed(root_cause(&error.without_url())))?;
+        match response.status().as_u16() {
+            200..=299 => {}
+            status @ (400 | 413 | 422) => return Err(Failure::Rejected(status)),
+            status @ (401 | 403) => {
+                let cause = format!("it refused the API key (HTTP status {status})");
+                return Err(Failure::Failed(cause));
+            }
+            status => return Err(Failure::Failed(format!("HTTP status {status}"))),
+        }
+        let body = read_body(response, O::RESPONSE_BYTES_MAX).await;
+        let body = body.map_err(|_| failed("the response is incomplete or too large"))?;
+        let parse = move || serde_json::from_slice::<Value>(&body).unwrap_or_default();
+        let response = self.context.env.compute.run(parse).await;
+        let tokens = (self.metrics.tokens).with_label_values(&[endpoint.name.as_str(), O::NAME]);
+        tokens.inc_by(reported_tokens(&response).unwrap_or(0).into());
+        let output = request.parse(endpoint, &response);
+        output.ok_or_else(|| failed("the response is empty or not in the OpenAI format"))
+    }
+
+    /// Starts a request that has the endpoint's API key.
+    async fn post(
+        &self,
+        endpoint: &Endpoint,
+        path: &str,
+    ) -> Result<reqwest::RequestBuilder, Failure> {
+        let http = self.http.get_or_try_init(|| async {
+            let ca_file = self.context.config.borrow().webhooks.ca_file.clone();
+            let builder = outbound::http::client(&self.context.env, ("webhooks.ca_file", &ca_file));
+            builder.await?.build().map_err(std::io::Error::other)
+        });
+        let http = (http.await).map_err(|error| Failure::Failed(root_cause(&error)))?;
+        let post = http.post(format!("{}{path}", endpoint.url));
+        let post = post.header(CONTENT_TYPE, "application/json");
+        let name = &endpoint.secret_name;
+        if name.is_empty() {
+            return Ok(post);
+        }
+        let key = self.context.vault.get(&format!("secret/{name}"));
+        let missing = || Failure::Failed(format!("the secret {name} is not set"));
+        let key = key.ok().flatten().ok_or_else(missing)?;
+        Ok(post.bearer_auth(String::from_utf8_lossy(&key).trim()))
+    }
+}
+
+#[async_trait::async_trait]
+impl Models for Client {
+    async fn chat(&self, request: &ChatRequest) -> Result<ChatReply, Refusal> {
+        let endpoints = self.endpoints::<ChatRequest>(Some(&request.account))?;
+        (self.first_success(&endpoints, request, request.timeout)).await
+    }
+
+    fn embedding_model(&self, account: Option<&str>) -> Option<String> {
+        let endpoints = self.endpoints::<EmbeddingRequest>(account).ok()?;
+        endpoints.into_iter().next().map(|it| it.embedding_model)
+    }
+
+    async fn embed(
+        &self,
+        account: Option<&str>,
+        texts: &[String],
+        timeout: Duration,
+    ) -> Result<Embeddings, Refusal> {
+        if texts.len() > EMBEDDED_TEXTS_MAX {
+            let problem = format!("must have at most {EMBEDDED_TEXTS_MAX} entries");
+            return Err(field_invalid("texts", problem));
+        }
+        let mut endpoints = self.endpoints::<EmbeddingRequest>(account)?;
+        let model = endpoints.first().map(|it| it.embedding_model.clone());
+        // The vectors of another model would not be comparable.
+        endpoints.retain(|it| Some(&it.embedding_model) == model.as_ref());
+        if let (Some(model), []) = (model, texts) {
+            let vectors = Vec::new();
+            return Ok(Embeddings { model, vectors });
+        }
+        (self.first_success(&endpoints, &EmbeddingRequest(texts), timeout)).await
+    }
+}

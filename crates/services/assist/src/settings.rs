@@ -1,0 +1,209 @@
+//! Stores the model endpoints and the enabled features, and tests an endpoint.
+
+use std::sync::Arc;
+
+use proto_api::v1::{ErrorReason, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{field_invalid, not_found, refusal};
+use requests::methods::Handlers;
+use requests::validate;
+use reqwest::Url;
+use service_kit::{CONTROL_GROUP, Entity, ServiceContext, Transaction};
+use tokio::time::Instant;
+use types::routing_config::RoutingConfig;
+
+use crate::protocol::{EmbeddingRequest, Operation};
+use crate::stored::{Endpoint, Settings};
+use crate::{Assist, MODEL_TIMEOUT, model, v1};
+
+const SETTINGS_ID: &str = "assist";
+const ENDPOINTS_MAX: usize = 8;
+const NAME_BYTES_MAX: usize = 64;
+const URL_BYTES_MAX: usize = 2_048;
+const TEST_TOKENS_MAX: u32 = 16;
+
+impl Entity for Settings {
+    const KIND: &'static str = "assist_settings";
+
+    fn id(&self) -> String {
+        SETTINGS_ID.to_owned()
+    }
+}
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Assist>>) {
+    handlers.add::<v1::GetAssistSettingsRequest>(|it, _, _| Box::pin(get(it)));
+    handlers
+        .add::<v1::SetAssistSettingsRequest>(|it, request, call| Box::pin(set(it, request, call)));
+    handlers.add::<v1::TestModelEndpointRequest>(|it, request, _| Box::pin(test(it, request)));
+}
+
+/// Returns the settings from the local replica, which needs no quorum.
+pub(crate) fn local(context: &ServiceContext) -> Result<Settings, Refusal> {
+    let found = context.store.local_control().get::<Settings>(SETTINGS_ID)?;
+    Ok(found.map(|found| found.value).unwrap_or_default())
+}
+
+impl Settings {
+    pub(crate) fn features(&self) -> v1::AssistFeatures {
+        v1::AssistFeatures {
+            suggestions: self.suggestions,
+            summaries: self.summaries,
+            translation: self.translation,
+        }
+    }
+}
+
+/// Returns the latest settings and their revision.
+async fn current(assist: &Assist) -> Result<(Settings, u64), Refusal> {
+    let store = &assist.context.store;
+    let found = store.get::<Settings>(CONTROL_GROUP, SETTINGS_ID).await?;
+    Ok(found.map(|it| (it.value, it.revision)).unwrap_or_default())
+}
+
+async fn get(assist: &Assist) -> Result<v1::GetAssistSettingsResponse, Refusal> {
+    let (settings, revision) = current(assist).await?;
+    let to_api = |endpoint: Endpoint| v1::ModelEndpoint {
+        name: endpoint.name,
+        url: endpoint.url,
+        secret_name: endpoint.secret_name,
+        chat_model: endpoint.chat_model,
+        embedding_model: endpoint.embedding_model,
+        sites: endpoint.sites,
+        reply_tokens_max: endpoint.reply_tokens_max,
+    };
+    Ok(v1::GetAssistSettingsResponse {
+        features: Some(settings.features()),
+        endpoints: settings.endpoints.into_iter().map(to_api).collect(),
+        revision,
+    })
+}
+
+fn parse_base_url(text: &str) -> Result<String, Refusal> {
+    validate::max_bytes("url", text, URL_BYTES_MAX)?;
+    let is_base = |url: &Url| {
+        matches!(url.scheme(), "http" | "https")
+            && url.username().is_empty()
+            && (url.password().or(url.query()).or(url.fragment())).is_none()
+    };
+    let problem = "must be an http or https URL without credentials, a query or a fragment";
+    let url = Url::parse(text).ok().filter(is_base);
+    let url = url.ok_or_else(|| field_invalid("url", problem))?;
+    Ok(url.as_str().trim_end_matches('/').to_owned())
+}
+
+fn parse_endpoint(config: &RoutingConfig, given: &v1::ModelEndpoint) -> Result<Endpoint, Refusal> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    if !(1..=NAME_BYTES_MAX).contains(&given.name.len()) || !given.name.bytes().all(is_allowed) {
+        let problem =
+            format!("must be 1 to {NAME_BYTES_MAX} letters, digits, hyphens or underscores");
+        return Err(field_invalid("name", problem));
+    }
+    validate::name_or_empty("secret_name", &given.secret_name)?;
+    validate::name_or_empty("chat_model", &given.chat_model)?;
+    validate::name_or_empty("embedding_model", &given.embedding_model)?;
+    if given.chat_model.is_empty() && given.embedding_model.is_empty() {
+        return Err(field_invalid(
+            "chat_model",
+            "or embedding_model is required",
+        ));
+    }
+    for site in &given.sites {
+        validate::name("sites", site)?;
+        if !config.sites.keys().any(|known| known.as_str() == site) {
+            return Err(field_invalid(
+                "sites",
+                format!("has the unknown site {site}"),
+            ));
+        }
+    }
+    let mut sites = given.sites.clone();
+    sites.sort();
+    sites.dedup();
+    Ok(Endpoint {
+        name: given.name.clone(),
+        url: parse_base_url(&given.url)?,
+        secret_name: given.secret_name.clone(),
+        chat_model: given.chat_model.clone(),
+        embedding_model: given.embedding_model.clone(),
+        sites,
+        reply_tokens_max: given.reply_tokens_max,
+    })
+}
+
+async fn set(
+    assist: &Assist,
+    request: &v1::SetAssistSettingsRequest,
+    call: &ForwardCall,
+) -> Result<v1::SetAssistSettingsResponse, Refusal> {
+    if request.endpoints.len() > ENDPOINTS_MAX {
+        let problem = format!("must have at most {ENDPOINTS_MAX} entries");
+        return Err(field_invalid("endpoints", problem));
+    }
+    let features = request.features.unwrap_or_default();
+    let mut settings = Settings {
+        endpoints: Vec::new(),
+        suggestions: features.suggestions,
+        summaries: features.summaries,
+        translation: features.translation,
+    };
+    for given in &request.endpoints {
+        let endpoint = parse_endpoint(&*assist.routing_config()?, given)?;
+        if settings.endpoints.iter().any(|it| it.name == given.name) {
+            return Err(field_invalid(
+                "name",
+                "is already the name of another endpoint",
+            ));
+        }
+        settings.endpoints.push(endpoint);
+    }
+    let store = &assist.context.store;
+    let rule = || async {
+        let found = store.get::<Settings>(CONTROL_GROUP, SETTINGS_ID).await?;
+        if found.as_ref().map_or(0, |found| found.revision) != request.revision {
+            let message = "the assist settings have changed since they were read; read them again";
+            return Err(refusal(ErrorReason::Conflict, message));
+        }
+        let mut writes = Transaction::default();
+        writes.create_or_update(found.as_ref(), &settings);
+        Ok((writes, v1::SetAssistSettingsResponse {}))
+    };
+    let target = (CONTROL_GROUP, request.request_id.as_str());
+    store.write(call, target, rule).await
+}
+
+async fn test(
+    assist: &Assist,
+    request: &v1::TestModelEndpointRequest,
+) -> Result<v1::TestModelEndpointResponse, Refusal> {
+    validate::name("name", &request.name)?;
+    let endpoints = current(assist).await?.0.endpoints;
+    let endpoint = endpoints.iter().find(|it| it.name == request.name);
+    let endpoint = endpoint.ok_or_else(|| not_found("model_endpoint", &request.name))?;
+    let texts = ["Hello".to_owned()];
+    let instructions = "Reply with one word.".to_owned();
+    let chat = model::prompt("", instructions, texts[0].clone(), TEST_TOKENS_MAX);
+    let (chat, embeddings) = futures::future::join(
+        test_model(assist, endpoint, &chat),
+        test_model(assist, endpoint, &EmbeddingRequest(&texts)),
+    )
+    .await;
+    let results = chat.into_iter().chain(embeddings).collect();
+    Ok(v1::TestModelEndpointResponse { results })
+}
+
+/// Returns `None` if the endpoint has no model for the request.
+async fn test_model<O: Operation>(
+    assist: &Assist,
+    endpoint: &Endpoint,
+    request: &O,
+) -> Option<v1::ModelTestResult> {
+    let model = Some(O::model(endpoint)).filter(|model| !model.is_empty())?;
+    let started = Instant::now();
+    let attempt = (assist.client).attempt(endpoint, request, started + MODEL_TIMEOUT, true);
+    let failure = attempt.await.err();
+    Some(v1::ModelTestResult {
+        model: model.to_owned(),
+        duration_ms: started.elapsed().as_millis().try_into().unwrap_or(u32::MAX),
+        error: failure.map(|it| it.to_string()).unwrap_or_default(),
+    })
+}

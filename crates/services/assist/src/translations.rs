@@ -1,0 +1,275 @@
+//! Translates messages and replies, and keeps the results in the conversation's cell.
+//!
+//! Invariant: the translation of a reply is returned only after what the agent typed is stored, and
+//! never changes afterwards.
+
+use std::sync::Arc;
+
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use proto_api::v1::transcript_item::Content;
+use proto_api::v1::{ConversationState, ConversationSummary, ErrorReason, Refusal, Role};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{field_invalid, message_too_large, permission_denied, refusal};
+use requests::methods::Handlers;
+use requests::validate;
+use serde_json::{Value, json};
+use service_kit::{
+    DataSubject, Entity, Models as _, Order, Page, PersonalData, Scan, Transaction, principal,
+};
+
+use crate::stored::Translation;
+use crate::{Assist, model, require_enabled, settings, v1};
+
+const TEXT_BYTES_MAX: usize = 8 * 1024;
+const DAY_MS: u64 = 86_400_000;
+/// The days that are added to the archive's retention, which starts only when a conversation has
+/// ended.
+const RETENTION_MARGIN_DAYS: u64 = 7;
+const CONCURRENT_READS: usize = 32;
+
+impl Entity for Translation {
+    const KIND: &'static str = "translation";
+
+    fn id(&self) -> String {
+        match self.sequence {
+            0 => format!("{}/r{}", self.conversation_id, self.message_id),
+            sequence => format!("{}/m{sequence:010}", self.conversation_id),
+        }
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        self.expires_wall_ms
+    }
+}
+
+impl From<Translation> for v1::Translation {
+    fn from(stored: Translation) -> Self {
+        Self {
+            sequence: stored.sequence,
+            message_id: stored.message_id,
+            language: stored.language,
+            text: stored.text,
+            original: stored.original,
+        }
+    }
+}
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Assist>>) {
+    handlers.add::<v1::TranslateMessageRequest>(|it, request, call| {
+        Box::pin(translate_message(it, request, call))
+    });
+    handlers.add::<v1::TranslateReplyRequest>(|it, request, call| {
+        Box::pin(translate_reply(it, request, call))
+    });
+    handlers
+        .add::<v1::ListTranslationsRequest>(|it, request, call| Box::pin(list(it, request, call)));
+}
+
+/// Returns a conversation's cell, and its ID in the canonical form that record IDs use.
+fn locate(conversation_id: &str) -> Result<(u32, String), Refusal> {
+    let id = validate::conversation(conversation_id)?;
+    Ok((id.cell.0, id.to_string()))
+}
+
+impl Assist {
+    /// Completes `record` with the translation of `text` and an expiry.
+    async fn translate(
+        &self,
+        conversation: &ConversationSummary,
+        text: &str,
+        record: Translation,
+    ) -> Result<Translation, Refusal> {
+        require_enabled(settings::local(&self.context)?.translation, "translation")?;
+        let language = model::language_name(&*self.routing_config()?, &record.language)?;
+        if text.len() > TEXT_BYTES_MAX {
+            return Err(message_too_large(text.len(), TEXT_BYTES_MAX));
+        }
+        validate::text(text)?;
+        let prompt = model::translation_prompt(&conversation.account, &language, text);
+        let reply = self.client.chat(&prompt).await?;
+        if reply.is_truncated {
+            let message = "the model did not finish the translation";
+            return Err(refusal(ErrorReason::NodeUnreachable, message));
+        }
+        let archive_days = self.context.config.borrow().storage.archive_retention_days;
+        let start_ms = match conversation.ended_wall_ms {
+            0 => self.context.env.clock.now_ms(),
+            ended_ms => ended_ms,
+        };
+        Ok(Translation {
+            text: reply.text,
+            expires_wall_ms: start_ms + (u64::from(archive_days) + RETENTION_MARGIN_DAYS) * DAY_MS,
+            ..record
+        })
+    }
+
+    async fn page(
+        &self,
+        conversation_id: &str,
+        cursor: &str,
+    ) -> Result<Page<Translation>, Refusal> {
+        let (cell, id) = locate(conversation_id)?;
+        let scan = Scan {
+            cursor: cursor.to_owned(),
+            ..Scan::prefix(Translation::KIND, Order::Id, &format!("{id}/"))
+        };
+        self.context.store.scan(cell, scan).await
+    }
+
+    /// Returns the pages of all translations in a customer's conversations. None of them is empty.
+    async fn pages_of(&self, subject: &DataSubject) -> Result<Vec<Vec<Translation>>, Refusal> {
+        let read = |id: String| async move {
+            let (mut pages, mut cursor) = (Vec::new(), String::new());
+            loop {
+                let page = self.page(&id, &cursor).await?;
+                pages.push(Vec::from_iter(page.items.into_iter().map(|it| it.value)));
+                cursor = page.next_cursor;
+                if cursor.is_empty() {
+                    return Ok::<_, Refusal>(pages);
+                }
+            }
+        };
+        let reads = stream::iter(subject.conversation_ids.clone()).map(read);
+        let mut pages = reads.buffered(CONCURRENT_READS).try_concat().await?;
+        pages.retain(|page| !page.is_empty());
+        Ok(pages)
+    }
+}
+
+async fn translate_message(
+    assist: &Assist,
+    request: &v1::TranslateMessageRequest,
+    call: &ForwardCall,
+) -> Result<v1::TranslateMessageResponse, Refusal> {
+    let (cell, id) = locate(&request.conversation_id)?;
+    let no_message = || field_invalid("sequence", "is not the sequence number of a message");
+    let after = request.sequence.checked_sub(1).ok_or_else(no_message)?;
+    let (conversation, mut page) = assist.transcript(&id, (after, 1), call).await?;
+    let Some(Content::Message(message)) = page.items.pop().and_then(|item| item.content) else {
+        return Err(no_message());
+    };
+    let wanted = Translation {
+        conversation_id: id,
+        sequence: request.sequence,
+        language: request.language.clone(),
+        ..Translation::default()
+    };
+    let store = &assist.context.store;
+    let translation = match store.get::<Translation>(cell, &wanted.id()).await? {
+        Some(found) if found.value.language == wanted.language => found.value,
+        _ => {
+            let translation = assist
+                .translate(&conversation, &message.text, wanted)
+                .await?;
+            let mut writes = Transaction::default();
+            writes.put(&translation);
+            store.commit(cell, writes).await?;
+            translation
+        }
+    };
+    Ok(v1::TranslateMessageResponse {
+        translation: Some(translation.into()),
+    })
+}
+
+/// The record itself makes this idempotent. A stored response would keep text that cannot be erased.
+async fn translate_reply(
+    assist: &Assist,
+    request: &v1::TranslateReplyRequest,
+    call: &ForwardCall,
+) -> Result<v1::TranslateReplyResponse, Refusal> {
+    validate::request_id(&request.request_id)?;
+    let (cell, id) = locate(&request.conversation_id)?;
+    let (conversation, caller) = (assist.readable(&id, call).await?, principal(call)?);
+    let is_owner = !caller.agent.is_empty()
+        && caller.agent == conversation.agent
+        && conversation.state() != ConversationState::Offered;
+    if !is_owner && caller.role() != Role::Admin {
+        return Err(permission_denied(
+            "only the conversation's agent can translate a reply",
+        ));
+    }
+    let wanted = Translation {
+        conversation_id: id,
+        message_id: request.request_id.clone(),
+        language: request.language.clone(),
+        original: request.text.clone(),
+        ..Translation::default()
+    };
+    let (store, key) = (&assist.context.store, wanted.id());
+    let mut found = store.get::<Translation>(cell, &key).await?;
+    if found.is_none() {
+        let mut writes = Transaction::default();
+        writes.create(
+            &assist
+                .translate(&conversation, &request.text, wanted)
+                .await?,
+        );
+        store.commit(cell, writes).await?;
+        // A concurrent attempt may have stored its translation first.
+        found = store.get(cell, &key).await?;
+    }
+    let is_same = |it: &Translation| it.original == request.text && it.language == request.language;
+    let Some(translation) = found.map(|found| found.value).filter(is_same) else {
+        let message = "this request ID was already used for a different reply; use a new one";
+        return Err(refusal(ErrorReason::RequestIdReused, message));
+    };
+    Ok(v1::TranslateReplyResponse {
+        translation: Some(translation.into()),
+    })
+}
+
+async fn list(
+    assist: &Assist,
+    request: &v1::ListTranslationsRequest,
+    call: &ForwardCall,
+) -> Result<v1::ListTranslationsResponse, Refusal> {
+    let mut response = v1::ListTranslationsResponse {
+        enabled: settings::local(&assist.context)?.translation,
+        ..Default::default()
+    };
+    let page = assist
+        .page(&request.conversation_id, &request.page_token)
+        .await?;
+    // The check adds an audit entry, which most conversations have no reason for.
+    if page.items.is_empty() {
+        return Ok(response);
+    }
+    match assist.readable(&request.conversation_id, call).await {
+        Err(refused) if refused.reason() == ErrorReason::ConversationNotFound => {
+            return Ok(response);
+        }
+        checked => checked?,
+    };
+    response.translations = page.items.into_iter().map(|it| it.value.into()).collect();
+    response.next_page_token = page.next_cursor;
+    Ok(response)
+}
+
+#[async_trait::async_trait]
+impl PersonalData for Assist {
+    async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
+        let export = |it: Translation| {
+            let value = json!({
+                "conversationId": it.conversation_id, "sequence": it.sequence,
+                "messageId": it.message_id, "language": it.language, "text": it.text,
+                "original": it.original,
+            });
+            (Translation::KIND, value)
+        };
+        let pages = self.pages_of(subject).await?;
+        Ok(pages.into_iter().flatten().map(export).collect())
+    }
+
+    async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
+        for page in self.pages_of(subject).await? {
+            let (mut writes, (cell, _)) =
+                (Transaction::default(), locate(&page[0].conversation_id)?);
+            for translation in &page {
+                writes.delete::<Translation>(&translation.id());
+            }
+            self.context.store.commit(cell, writes).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,95 @@
+//! Files that outlive a conversation: those that a ticket keeps, and the images of articles.
+//!
+//! An image is an ordinary file of a reserved owner in the first cell, without an account and
+//! without an expiry. It is therefore copied, repaired, backed up and restored like any other.
+
+use bytes::Bytes;
+use proto_api::v1::{Attachment, ErrorReason, Refusal};
+use requests::errors::{no_routing_config, not_found, refusal};
+use service_kit::{Address, Entity as _, KeptFiles, Snapshot, Stored, Transaction};
+
+use crate::model::{self, IMAGES_OWNER};
+use crate::stored::{File, Grant, Owner};
+use crate::{Attachments, MIB, content, settings};
+
+/// The largest image, regardless of the settings for customers' files.
+const IMAGE_BYTES_MAX: u64 = 10 * MIB;
+
+impl Attachments {
+    fn images_cell(&self) -> Result<u32, Refusal> {
+        (self.context.cluster.first_cell()).ok_or_else(no_routing_config)
+    }
+
+    /// Returns an image's record. A local replica that has it answers without a quorum.
+    async fn image(&self, id: &str) -> Result<Option<File>, Refusal> {
+        let (cell, store) = (self.images_cell()?, &self.context.store);
+        let key = model::file_id(IMAGES_OWNER, id);
+        let local = store.replica(cell).map(|replica| replica.records());
+        let complete = |found: Stored<File>| Some(found.value).filter(|file| file.is_complete);
+        let local = Snapshot(local.unwrap_or_default()).get(&key)?;
+        match local.and_then(complete) {
+            Some(file) => Ok(Some(file)),
+            None => Ok(store.get(cell, &key).await?.and_then(complete)),
+        }
+    }
+}
+
+#[async_trait::async_trait]
+impl KeptFiles for Attachments {
+    async fn keep(
+        &self,
+        owner: &Address,
+        id: &str,
+        until_wall_ms: u64,
+    ) -> Result<Attachment, Refusal> {
+        let owner = self.owner(owner)?;
+        let (cell, _) = self.find(&owner, id).await?;
+        let extend = |writes: &mut Transaction, found: &Stored<File>| {
+            let mut file = found.value.clone();
+            file.expires_wall_ms = file.expires_wall_ms.max(until_wall_ms);
+            file.is_unclaimed = false;
+            if file.sha256 == id && file.is_complete && file != found.value {
+                writes.update(found, &file);
+            }
+        };
+        self.change_owned(cell, &owner.hash, extend).await?;
+        // The file may have expired before the change.
+        Ok(self.find(&owner, id).await?.1.to_attachment())
+    }
+
+    async fn put_image(&self, name: &str, bytes: Bytes) -> Result<Attachment, Refusal> {
+        settings::check_size(bytes.len() as u64, IMAGE_BYTES_MAX)?;
+        let message = "the file is not a PNG, JPEG, GIF or WebP image";
+        let file_type = (self.detect(&bytes).await)
+            .filter(|found| content::is_inline(found.media_type))
+            .ok_or_else(|| refusal(ErrorReason::NotAllowed, message))?;
+        let grant = Grant {
+            owner: Some(Owner {
+                account: String::new(),
+                hash: IMAGES_OWNER.to_owned(),
+                cells: vec![self.images_cell()?],
+            }),
+            name: name.to_owned(),
+            ..Grant::default()
+        };
+        self.store_checked(&grant, file_type, bytes).await
+    }
+
+    async fn get_image(&self, id: &str) -> Result<(Attachment, Bytes), Refusal> {
+        let found = match model::is_content_hash(id) {
+            true => self.image(id).await?,
+            false => None,
+        };
+        let file = found.ok_or_else(|| not_found(File::KIND, id))?;
+        Ok((file.to_attachment(), self.fetch(&file).await?))
+    }
+
+    async fn delete_image(&self, id: &str) -> Result<(), Refusal> {
+        let delete = |writes: &mut Transaction, file: &Stored<File>| {
+            if file.value.sha256 == id {
+                model::delete(writes, file, self.now_ms());
+            }
+        };
+        (self.change_owned(self.images_cell()?, IMAGES_OWNER, delete)).await
+    }
+}

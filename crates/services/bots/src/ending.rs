@@ -1,0 +1,177 @@
+//! Takes a conversation from its bot: to the queue, into a ticket, or to its end.
+//!
+//! Every step is idempotent, so an ending that a failover interrupts is repeated from the start.
+
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use proto_api::v1::{ConversationSummary, KeepWaitingRequest, Refusal};
+use proto_internal::raft::v1::bot_action_request::Action;
+use schedule::OpeningState;
+use service_kit::{Address, Event, NewTicket, TicketOrigin, Transaction};
+use tokio::time::timeout;
+use types::ids::QueueId;
+
+use crate::Service;
+use crate::stored::{Reason, Session, Stage};
+use crate::texts::{self, join};
+use crate::turn::is_permanent;
+
+/// How long a ticket may take before the conversation is queued instead.
+const TICKET_WAIT: Duration = Duration::from_secs(3);
+
+/// Ignores a refusal that must not stop a handoff, such as that of a full conversation.
+fn unless_permanent(result: Result<(), Refusal>) -> Result<(), Refusal> {
+    match result {
+        Err(refused) if is_permanent(&refused) => Ok(()),
+        other => other,
+    }
+}
+
+fn reason_name(reason: Reason) -> String {
+    let name = reason.as_str_name().trim_start_matches("REASON_");
+    name.to_ascii_lowercase()
+}
+
+fn event(conversation: &ConversationSummary, session: &Session, ticket: &str) -> Option<Event> {
+    let reason = reason_name(session.reason());
+    let (kind, reason) = match session.reason() {
+        Reason::Idle => return None,
+        Reason::Resolved => ("bot.resolved", ""),
+        _ => ("bot.handed_off", reason.as_str()),
+    };
+    let facts = [
+        ("queue", conversation.queue.as_str()),
+        ("account", &conversation.account),
+        ("reason", reason),
+        ("ticket", ticket),
+        (
+            "synthetic",
+            if conversation.synthetic { "true" } else { "" },
+        ),
+    ];
+    let facts = facts.into_iter().filter(|(_, value)| !value.is_empty());
+    Some(Event {
+        kind: kind.to_owned(),
+        subject: conversation.conversation_id.clone(),
+        principal: "bot".to_owned(),
+        data: Vec::from_iter(facts.map(|(name, value)| (name.to_owned(), value.to_owned()))),
+    })
+}
+
+impl Service {
+    /// Returns `None` within a queue's opening hours. Otherwise returns the next opening time as
+    /// text, which is empty if there is none.
+    pub(crate) fn closure(&self, queue: &str) -> Option<String> {
+        let config = self.context.cluster.routing_config()?;
+        let queue = config.queues.get(&QueueId::new(queue).ok()?)?;
+        let hours = router::parse_hours(config.hours.get(queue.hours.as_ref()?)?).ok()?;
+        let OpeningState::Closed { opens_ms } = hours.at(self.now_ms()) else {
+            return None;
+        };
+        let local = |ms| hours.zone().local(ms).to_string();
+        Some(opens_ms.map(local).unwrap_or_default())
+    }
+
+    /// Commits the last actions of a session that is ending.
+    pub(crate) async fn end(
+        &self,
+        cell: u32,
+        conversation: &ConversationSummary,
+        mut session: Session,
+        keeps_answering: bool,
+    ) -> Result<(), Refusal> {
+        let mut ticket = String::new();
+        if session.stage() == Stage::ToTicket {
+            match timeout(TICKET_WAIT, self.create_ticket(conversation, &session)).await {
+                Ok(Ok(id)) => ticket = id,
+                _ => session.set_stage(Stage::ToClosedQueue),
+            }
+        }
+        let stage = session.stage();
+        let note = (stage != Stage::ToClose).then(|| ("note", Action::Note(session.note())));
+        let message = self.last_message(conversation, &session, &ticket);
+        let reply = (!message.is_empty()).then_some(("last", Action::Reply(message)));
+        let act = |(name, action): (&str, Action), writes| {
+            self.act(cell, conversation, (name.to_owned(), action), writes)
+        };
+        let writing = note.into_iter().chain(reply).map(|action| {
+            let acting = act(action, Transaction::default());
+            async move { unless_permanent(acting.await) }
+        });
+        try_join_all(writing).await?;
+        if stage == Stage::ToClosedQueue {
+            let request = KeepWaitingRequest {
+                conversation_id: conversation.conversation_id.clone(),
+                request_id: "bot-keep-waiting".to_owned(),
+            };
+            unless_permanent(self.context.api.call_as_system(&request).await.map(drop))?;
+        }
+        let mut writes = Transaction::default();
+        if let Some(event) = event(conversation, &session, &ticket) {
+            writes.event(event);
+        }
+        let action = match stage {
+            Stage::ToTicket => ("close", Action::Close("bot: ticket".to_owned())),
+            Stage::ToClose => {
+                let reason = format!("bot: {}", reason_name(session.reason()));
+                ("close", Action::Close(reason))
+            }
+            _ => ("hand-off", Action::HandOff(true)),
+        };
+        session.set_stage(Stage::Waiting);
+        // An upset customer and a broken bot are better left without further answers.
+        let is_welcome = !matches!(session.reason(), Reason::Anger | Reason::BotFailed);
+        match keeps_answering && is_welcome && matches!(action.1, Action::HandOff(_)) {
+            true => writes.put(&session).use_reserve(),
+            false => writes.delete::<Session>(&session.conversation_id),
+        };
+        act(action, writes).await
+    }
+
+    fn last_message(
+        &self,
+        conversation: &ConversationSummary,
+        session: &Session,
+        ticket: &str,
+    ) -> String {
+        let tag = &session.language;
+        let outcome = match session.stage() {
+            Stage::ToClose => return session.farewell.clone(),
+            Stage::ToTicket => texts::TICKET.with(tag, ticket),
+            Stage::ToClosedQueue => texts::QUEUED.of(tag).to_owned(),
+            _ => return join(&[&session.farewell, texts::CONNECTING.of(tag)], "\n"),
+        };
+        let opens = (self.closure(&conversation.queue)).filter(|time| !time.is_empty());
+        let opens = opens.map(|time| texts::OPENS.with(tag, &time));
+        let opens = opens.unwrap_or_default();
+        let parts = [&session.farewell, texts::CLOSED.of(tag), &opens, &outcome];
+        join(&parts, "\n")
+    }
+
+    async fn create_ticket(
+        &self,
+        conversation: &ConversationSummary,
+        session: &Session,
+    ) -> Result<String, Refusal> {
+        let fallback = texts::SUBJECT.of(&session.language);
+        let subject = session.questions.last().map_or(fallback, String::as_str);
+        let ticket = NewTicket {
+            key: format!("bot/{}", conversation.conversation_id),
+            origin: TicketOrigin::Bot,
+            customer: Address {
+                account: conversation.account.clone(),
+                customer: conversation.customer.clone(),
+            },
+            customer_name: conversation.customer_display_name.clone(),
+            language: session.language.clone(),
+            conversation_id: conversation.conversation_id.clone(),
+            subject: subject.to_owned(),
+            description: match session.summary() {
+                summary if summary.is_empty() => fallback.to_owned(),
+                summary => summary,
+            },
+        };
+        self.context.links.tickets.get()?.create(&ticket).await
+    }
+}

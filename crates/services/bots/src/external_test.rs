@@ -1,0 +1,151 @@
+//! Tests for the two transports of external bots.
+
+use std::time::Duration;
+
+use axum::body::Bytes;
+use axum::http::HeaderMap;
+use listener::{ListenerLimits, ListenerRole, Server, ServiceSet};
+use outbound::signing;
+use platform::{Env, Listener};
+use serde_json::{Value, json};
+use service_kit::{CONTROL_GROUP, Transaction, testing};
+use tonic::service::Routes;
+
+use crate::Service;
+use crate::external::{METHOD, problem};
+use crate::stored::Session;
+use crate::v1::{Bot, BotKind};
+use crate::wire::{TakeTurnRequest, TakeTurnResponse};
+
+const KEY: [u8; 32] = [7; 32];
+
+async fn service(env: &Env, allowed: &str) -> Service {
+    let mut config = config::Config::default();
+    config.webhooks.allowed_networks = vec![allowed.to_owned()];
+    let (context, _) = testing::context(env.clone(), config);
+    let secret = signing::format_secret(&KEY);
+    let mut writes = Transaction::default();
+    writes.put(&context.vault.seal("secret/bot", secret.as_bytes()));
+    context.store.commit(CONTROL_GROUP, writes).await.unwrap();
+    Service {
+        context,
+        breakers: Default::default(),
+        clients: Default::default(),
+    }
+}
+
+async fn ask(
+    service: &Service,
+    (kind, url): (BotKind, &str),
+    text: &str,
+) -> Result<TakeTurnResponse, String> {
+    let bot = Bot {
+        kind: kind.into(),
+        url: url.to_owned(),
+        secret_name: "bot".to_owned(),
+        ..Bot::default()
+    };
+    let request = TakeTurnRequest {
+        turn_id: "c1-1-1".to_owned(),
+        text: text.to_owned(),
+        ..TakeTurnRequest::default()
+    };
+    service.send(&bot, request).await
+}
+
+fn serve(env: &Env, listener: Box<dyn Listener>, router: axum::Router) -> Server {
+    let role = ListenerRole::Clients(ServiceSet {
+        metrics: None,
+        routes: Routes::from(router),
+        executor: env.edge.clone(),
+    });
+    let limits = ListenerLimits::api(16, Duration::from_secs(60));
+    Server::start(listener, role, limits, &env.random)
+}
+
+#[tokio::test]
+async fn webhook_bot_receives_signed_json_and_garbage_is_an_error() {
+    let env = platform::memory::env(1);
+    let now_s = env.clock.now_ms() / 1_000;
+    // The bot responds with the customer's text as its body.
+    let bot = async move |headers: HeaderMap, body: Bytes| {
+        signing::verify(&KEY, &headers, &body, now_s).unwrap();
+        let request: Value = serde_json::from_slice(&body).unwrap();
+        assert_eq!(request["turnId"], "c1-1-1");
+        request["text"].as_str().unwrap().to_owned()
+    };
+    let port = platform::Network::listen(&platform::real::Tcp, ([127, 0, 0, 1], 0).into());
+    let port = port.await.unwrap();
+    let url = format!("http://{}/bot", port.local_addr().unwrap());
+    let _server = serve(
+        &env,
+        port,
+        axum::Router::new().route("/bot", axum::routing::post(bot)),
+    );
+    let (allowed, target) = (service(&env, "127.0.0.1").await, (BotKind::Webhook, &*url));
+    let valid = json!({"text": "Hi", "handOff": true, "later": 1}).to_string();
+    let response = ask(&allowed, target, &valid).await.unwrap();
+    assert_eq!((&*response.text, response.hand_off), ("Hi", true));
+    let huge = json!({"text": "x".repeat(70_000)}).to_string();
+    for garbage in ["<html>", "[]", r#"{"text": 7}"#, &huge] {
+        let error = ask(&allowed, target, garbage).await.unwrap_err();
+        assert!(error.starts_with("the response is"), "{error}");
+    }
+    let refused = ask(&service(&env, "10.0.0.1").await, target, &valid).await;
+    assert!(refused.unwrap_err().contains("no public address"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn grpc_bot_receives_a_signed_call() {
+    let env = platform::memory::env(1);
+    let now_s = env.clock.now_ms() / 1_000;
+    let take_turn = tower::service_fn(move |call: tonic::Request<TakeTurnRequest>| async move {
+        signing::verify(&KEY, &call.metadata().clone().into_headers(), b"", now_s).unwrap();
+        match call.into_inner().text {
+            text if text == "fail" => Err(tonic::Status::internal("secret detail")),
+            text => Ok(tonic::Response::new(TakeTurnResponse {
+                text,
+                ..TakeTurnResponse::default()
+            })),
+        }
+    });
+    let bot = async move |request: axum::extract::Request| {
+        let mut server = tonic::server::Grpc::new(tonic_prost::ProstCodec::default());
+        server.unary(take_turn, request).await
+    };
+    let port = env.network.listen(([127, 0, 0, 1], 7500).into()).await;
+    let router = axum::Router::new().route(METHOD, axum::routing::post(bot));
+    let _server = serve(&env, port.unwrap(), router);
+    let (service, target) = (
+        service(&env, "127.0.0.1").await,
+        (BotKind::Grpc, "http://127.0.0.1:7500"),
+    );
+    assert_eq!(ask(&service, target, "Hi").await.unwrap().text, "Hi");
+    let failed = ask(&service, target, "fail").await;
+    assert_eq!(failed.unwrap_err(), "gRPC status Internal");
+    assert_eq!(ask(&service, target, "Again").await.unwrap().text, "Again");
+}
+
+#[test]
+fn empty_repeated_and_contradictory_responses_are_invalid() {
+    let session = Session {
+        last_answer: "Again".to_owned(),
+        ..Session::default()
+    };
+    let changes: [fn(&mut TakeTurnResponse); 5] = [
+        |it| it.text.clear(),
+        |it| it.text = "Again".to_owned(),
+        |it| it.choices = vec!["two\nlines".to_owned()],
+        |it| it.fields = [(String::new(), "nameless".to_owned())].into(),
+        |it| (it.hand_off, it.resolved) = (true, true),
+    ];
+    for change in changes {
+        let mut response = TakeTurnResponse {
+            text: "Hi".to_owned(),
+            ..TakeTurnResponse::default()
+        };
+        assert_eq!(problem(&response, &session), None);
+        change(&mut response);
+        assert!(problem(&response, &session).is_some(), "{response:?}");
+    }
+}

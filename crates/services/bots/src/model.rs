@@ -1,0 +1,506 @@
+//! The dialogue: a state machine that turns a customer's message into at most one reply.
+//!
+//! Invariant: until a handoff has begun, every reply offers a person.
+
+use service_kit::{ArticleMatch, CrmOrder};
+
+use crate::intent::{self, Intent};
+use crate::stored::{Choice, Effect, Field, Reason, Session, Stage};
+use crate::texts::{self, LANGUAGES, Text, join, line, shorten};
+use crate::v1::{Bot, BotField, FieldFormat};
+use crate::wire::TakeTurnResponse;
+
+/// The most bytes of a message that a bot reads.
+pub(crate) const INPUT_BYTES_MAX: usize = 2_048;
+pub(crate) const LABEL_BYTES_MAX: usize = 120;
+pub(crate) const VALUE_BYTES_MAX: usize = 500;
+pub(crate) const FIELDS_MAX: usize = 16;
+/// The confidence below which an article is neither suggested nor given to a language model.
+pub(crate) const PLAUSIBLE_PERCENT: u32 = 15;
+/// The most turns of a conversation. This also stops an exchange with an autoresponder.
+const TURNS_MAX: u32 = 30;
+const FAILURES_MAX: u32 = 2;
+/// Leaves room for the source and the choices in the 2,048 bytes of one WeChat message.
+const QUOTE_BYTES_MAX: usize = 1_400;
+/// How many questions, articles or orders a note or a reply lists.
+const LISTED_MAX: usize = 5;
+
+/// What the dialogue needs to know before it can reply.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Query {
+    /// The bot's answer to this question.
+    Question(String),
+    /// One of the articles that match a question.
+    Article { question: String, id: String },
+    /// The customer's orders. The text may contain an order number.
+    Orders(String),
+}
+
+/// The result of a [`Query`].
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum Answer {
+    /// The matching articles, best first.
+    Articles(Vec<ArticleMatch>),
+    /// A model's text, and the articles that it was given.
+    Generated {
+        text: String,
+        sources: Vec<ArticleMatch>,
+        tokens: u32,
+    },
+    Orders(Vec<CrmOrder>),
+    /// A valid response of an external bot.
+    External(TakeTurnResponse),
+    /// There is no answer, for this reason.
+    Missing(Reason),
+}
+
+/// What follows from a customer's message.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Step {
+    /// The turn is complete. There is no reply if the session is ending or has nothing to add.
+    Reply(Option<String>),
+    Ask(Query),
+}
+
+/// One turn of a session.
+pub(crate) struct Dialogue<'a> {
+    pub(crate) bot: &'a Bot,
+    pub(crate) session: &'a mut Session,
+    /// True outside the queue's opening hours.
+    pub(crate) is_closed: bool,
+}
+
+fn choice(label: &str, effect: Effect) -> Choice {
+    Choice {
+        label: line(label, LABEL_BYTES_MAX),
+        effect: effect.into(),
+        ..Choice::default()
+    }
+}
+
+/// Returns the choice that a message names by its number or its label.
+fn chosen(choices: &[Choice], text: &str) -> Option<Choice> {
+    let words = intent::normalize(text);
+    let is_alike = |it: &&Choice| !words.is_empty() && intent::normalize(&it.label) == words;
+    let by_label = choices.iter().find(|it| it.label == text);
+    let by_label = by_label.or_else(|| choices.iter().find(is_alike));
+    let by_number = || choices.get(words.parse::<usize>().ok()?.checked_sub(1)?);
+    // The widget sends labels, and a label can be a number.
+    by_label.or_else(by_number).cloned()
+}
+
+/// Returns the value of a field in a text, if it has one.
+fn parse_value(format: FieldFormat, text: &str) -> Option<&str> {
+    match format {
+        FieldFormat::Unspecified | FieldFormat::Text => Some(text),
+        FieldFormat::Email => {
+            let words =
+                text.split(|it: char| !it.is_ascii_alphanumeric() && !"@._%+-'".contains(it));
+            words.map(|word| word.trim_matches('.')).find(|word| {
+                let parts = word.split_once('@');
+                parts.is_some_and(|(name, host)| !name.is_empty() && host.contains('.'))
+            })
+        }
+        FieldFormat::Phone => {
+            let digits = text.chars().filter(|it| it.is_numeric()).count();
+            (6..=15).contains(&digits).then_some(text)
+        }
+    }
+}
+
+/// Adds an entry to a list that keeps its first and its latest entries.
+fn remember(list: &mut Vec<String>, entry: String) {
+    list.retain(|earlier| *earlier != entry);
+    if list.len() >= LISTED_MAX {
+        list.remove(1);
+    }
+    list.push(entry);
+}
+
+impl Session {
+    /// Returns true if the dialogue is over, and its last actions remain to be committed.
+    pub(crate) fn is_ending(&self) -> bool {
+        use Stage::{ToClose, ToClosedQueue, ToQueue, ToTicket};
+        matches!(self.stage(), ToQueue | ToClosedQueue | ToTicket | ToClose)
+    }
+
+    fn set_field(&mut self, name: &str, value: &str) {
+        self.fields.retain(|field| field.name != name);
+        self.fields.push(Field {
+            name: name.to_owned(),
+            value: line(value, VALUE_BYTES_MAX),
+        });
+    }
+
+    /// Returns the questions, what the bot has shown and the fields, one on each line.
+    pub(crate) fn summary(&self) -> String {
+        let tag = &self.language;
+        let questions = (self.questions.iter()).map(|it| texts::NOTE_QUESTION.with(tag, it));
+        let articles = (self.articles.iter()).map(|it| texts::NOTE_ARTICLE.with(tag, it));
+        let mut lines: Vec<String> = questions.chain(articles).collect();
+        let mut fields = (self.fields.iter().filter(|it| !it.value.is_empty())).peekable();
+        lines.extend(fields.peek().map(|_| texts::NOTE_FIELDS.of(tag).to_owned()));
+        lines.extend(fields.map(|field| format!("- {}: {}", field.name, field.value)));
+        lines.join("\n")
+    }
+
+    /// Returns the internal note of a handoff.
+    pub(crate) fn note(&self) -> String {
+        let reason = texts::reason(self.reason()).of(&self.language);
+        let heading = texts::NOTE_REASON.with(&self.language, reason);
+        join(&[&heading, &self.summary()], "\n")
+    }
+}
+
+impl Dialogue<'_> {
+    fn text(&self, text: Text) -> &'static str {
+        text.of(&self.session.language)
+    }
+
+    fn language(&self) -> &'static str {
+        LANGUAGES[texts::position(&self.session.language)]
+    }
+
+    fn is_waiting(&self) -> bool {
+        self.session.stage() == Stage::Waiting
+    }
+
+    /// Handles what the customer has written. `text` is empty if they sent only files.
+    pub(crate) fn hear(&mut self, text: &str) -> Step {
+        self.session.turns = self.session.turns.saturating_add(1);
+        let choices = std::mem::take(&mut self.session.choices);
+        if self.session.stage() == Stage::Collecting {
+            return Step::Reply(self.collect(text));
+        }
+        if let Some(tag) = texts::detect_chinese(&self.session.language, text) {
+            tag.clone_into(&mut self.session.language);
+        }
+        if self.session.turns > TURNS_MAX {
+            return Step::Reply(self.leave(Reason::Budget));
+        }
+        if text.is_empty() {
+            return Step::Reply(self.leave(Reason::LowConfidence));
+        }
+        if let Some(chosen) = chosen(&choices, text) {
+            return self.choose(chosen);
+        }
+        let offers = |effect| choices.iter().any(|it| it.effect() == effect);
+        let intent = match intent::normalize(text) == "0" {
+            true => Some(Intent::Person),
+            false => intent::of(text),
+        };
+        Step::Reply(match intent {
+            Some(Intent::Person) => {
+                // A long request for a person usually says what it is about.
+                if text.len() > 48 {
+                    self.note_question(text);
+                }
+                self.leave(Reason::Requested)
+            }
+            Some(Intent::Anger) => {
+                self.note_question(text);
+                self.leave(Reason::Anger)
+            }
+            _ if self.bot.is_external() => return self.ask(text),
+            Some(Intent::Orders) if self.bot.order_lookup => {
+                self.note_question(text);
+                return Step::Ask(Query::Orders(text.to_owned()));
+            }
+            None | Some(Intent::Orders) => return self.ask(text),
+            Some(_) if self.is_waiting() => None,
+            Some(Intent::Yes | Intent::Thanks) if offers(Effect::Accept) => self.resolve(None),
+            Some(Intent::No) if offers(Effect::Reject) => self.reject(),
+            Some(_) => self.greet(),
+        })
+    }
+
+    fn choose(&mut self, chosen: Choice) -> Step {
+        match chosen.effect() {
+            Effect::Unspecified | Effect::Skip => self.ask(&chosen.label),
+            Effect::ShowArticle => Step::Ask(Query::Article {
+                question: self.session.questions.last().cloned().unwrap_or_default(),
+                id: chosen.article_id,
+            }),
+            Effect::ShowOrders => Step::Ask(Query::Orders(String::new())),
+            Effect::Accept => Step::Reply(self.resolve(None)),
+            Effect::Reject => Step::Reply(self.reject()),
+        }
+    }
+
+    fn note_question(&mut self, text: &str) {
+        remember(&mut self.session.questions, line(text, VALUE_BYTES_MAX));
+    }
+
+    fn ask(&mut self, question: &str) -> Step {
+        self.note_question(question);
+        Step::Ask(Query::Question(question.to_owned()))
+    }
+
+    /// Returns the greeting with its suggestions.
+    pub(crate) fn greet(&mut self) -> Option<String> {
+        let own = self.bot.texts.get(self.language()).cloned();
+        let own = own.unwrap_or_default();
+        let suggestions = own.suggestions.iter();
+        let mut choices = Vec::from_iter(suggestions.map(|it| choice(it, Effect::Unspecified)));
+        if self.bot.order_lookup && !self.bot.is_external() {
+            choices.push(choice(self.text(texts::MY_ORDERS), Effect::ShowOrders));
+        }
+        let greeting = match own.greeting.as_str() {
+            "" => self.text(texts::GREETING),
+            greeting => greeting,
+        };
+        let closed = self.is_closed.then(|| self.text(texts::CLOSED));
+        self.offer(
+            &join(&[closed.unwrap_or_default(), greeting], "\n"),
+            choices,
+        )
+    }
+
+    /// Completes the turn with the result of its query.
+    pub(crate) fn receive(&mut self, answer: Answer) -> Option<String> {
+        match answer {
+            Answer::Articles(found) => self.quote_or_suggest(&found),
+            Answer::Generated {
+                text,
+                sources,
+                tokens,
+            } => {
+                self.session.tokens = self.session.tokens.saturating_add(tokens);
+                self.answer(&text, &sources)
+            }
+            Answer::Orders(orders) => self.list_orders(&orders),
+            Answer::External(response) => self.relay(response),
+            Answer::Missing(reason) => self.leave(reason),
+        }
+    }
+
+    fn quote_or_suggest(&mut self, found: &[ArticleMatch]) -> Option<String> {
+        let threshold = self.bot.threshold_or_default();
+        if let Some(best) = found
+            .first()
+            .filter(|it| it.confidence_percent >= threshold)
+        {
+            let text = shorten(&best.text, QUOTE_BYTES_MAX);
+            if text == self.session.last_answer {
+                return self.reject();
+            }
+            return self.answer(&text, std::slice::from_ref(best));
+        }
+        let plausible = (found.iter()).filter(|it| it.confidence_percent >= PLAUSIBLE_PERCENT);
+        let mut choices = Vec::from_iter(plausible.map(|article| Choice {
+            article_id: article.id.clone(),
+            ..choice(&article.title, Effect::ShowArticle)
+        }));
+        if choices.is_empty() || self.is_waiting() {
+            return self.leave(Reason::LowConfidence);
+        }
+        choices.push(choice(self.text(texts::NONE_OF_THESE), Effect::Reject));
+        self.offer(self.text(texts::DID_YOU_MEAN), choices)
+    }
+
+    fn answer(&mut self, text: &str, sources: &[ArticleMatch]) -> Option<String> {
+        text.clone_into(&mut self.session.last_answer);
+        let mut citations = Vec::new();
+        for source in sources {
+            let title = line(&source.title, LABEL_BYTES_MAX);
+            let citation = format!("{title} {}", source.url);
+            citations.push(texts::SOURCE.with(&self.session.language, &citation));
+            remember(&mut self.session.articles, title);
+        }
+        self.ask_if_it_helped(&join(&[text, &citations.join("\n")], "\n\n"))
+    }
+
+    fn list_orders(&mut self, orders: &[CrmOrder]) -> Option<String> {
+        if orders.is_empty() {
+            return self.offer(self.text(texts::NO_ORDERS), Vec::new());
+        }
+        let mut lines = vec![self.text(texts::ORDERS).to_owned()];
+        for order in orders.iter().take(LISTED_MAX) {
+            let facts = join(
+                &[&order.id, &order.title, &order.status, &order.date],
+                " · ",
+            );
+            lines.push(format!("- {}", line(&facts, 2 * LABEL_BYTES_MAX)));
+        }
+        let shown = self.text(texts::MY_ORDERS).to_owned();
+        remember(&mut self.session.articles, shown);
+        self.ask_if_it_helped(&lines.join("\n"))
+    }
+
+    fn relay(&mut self, response: TakeTurnResponse) -> Option<String> {
+        self.session.last_answer.clone_from(&response.text);
+        if self.is_waiting() {
+            return Some(response.text).filter(|text| !text.is_empty());
+        }
+        let mut fields = Vec::from_iter(&response.fields);
+        fields.sort();
+        for (name, value) in fields {
+            self.session.set_field(name, value);
+        }
+        self.session.fields.truncate(FIELDS_MAX);
+        if response.hand_off {
+            self.session.farewell = response.text;
+            return self.leave(Reason::BotDecided);
+        }
+        if response.resolved {
+            return self.resolve(Some(&response.text));
+        }
+        let choices = response.choices.iter();
+        let choices = choices.map(|label| choice(label, Effect::Unspecified));
+        self.offer(&response.text, choices.collect())
+    }
+
+    fn ask_if_it_helped(&mut self, answer: &str) -> Option<String> {
+        if self.is_waiting() {
+            return Some(answer.to_owned());
+        }
+        let choices = vec![
+            choice(self.text(texts::ACCEPT), Effect::Accept),
+            choice(self.text(texts::REJECT), Effect::Reject),
+        ];
+        let question = self.text(texts::DID_IT_HELP);
+        self.offer(&format!("{answer}\n\n{question}"), choices)
+    }
+
+    /// Appends the choices as numbered lines, which work on every channel.
+    fn offer(&mut self, text: &str, choices: Vec<Choice>) -> Option<String> {
+        if self.is_waiting() {
+            return Some(text.to_owned());
+        }
+        let numbered = (1..).zip(&choices);
+        let lines = numbered.map(|(number, it)| format!("[{number}] {}\n", it.label));
+        let (lines, person) = (String::from_iter(lines), self.text(texts::PERSON));
+        self.session.choices = choices;
+        Some(format!("{text}\n\n{lines}[0] {person}"))
+    }
+
+    fn reject(&mut self) -> Option<String> {
+        self.session.failures += 1;
+        match self.session.failures >= FAILURES_MAX || self.is_waiting() {
+            true => self.leave(Reason::RepeatedFailure),
+            false => self.offer(self.text(texts::REPHRASE), Vec::new()),
+        }
+    }
+
+    fn resolve(&mut self, farewell: Option<&str>) -> Option<String> {
+        self.session.farewell = farewell.unwrap_or(self.text(texts::GOODBYE)).to_owned();
+        self.session.set_reason(Reason::Resolved);
+        self.session.set_stage(Stage::ToClose);
+        None
+    }
+
+    /// Ends a session whose customer has stopped writing. A handoff that has begun is completed.
+    pub(crate) fn time_out(&mut self) {
+        if self.session.stage() == Stage::Collecting {
+            self.hand_off();
+        } else {
+            self.session.set_reason(Reason::Idle);
+            self.session.set_stage(Stage::ToClose);
+        }
+    }
+
+    /// Begins a handoff. Fields are collected first, unless that would keep an upset customer or a
+    /// broken bot from the queue.
+    pub(crate) fn leave(&mut self, reason: Reason) -> Option<String> {
+        use Reason::{Anger, BotDecided, Budget, LowConfidence, RepeatedFailure, Requested};
+        if self.is_waiting() {
+            return None;
+        }
+        self.session.set_reason(reason);
+        match reason {
+            LowConfidence | RepeatedFailure | Budget => {
+                self.session.farewell = self.text(texts::CANNOT_HELP).to_owned();
+            }
+            Anger => self.session.farewell = self.text(texts::APOLOGY).to_owned(),
+            _ => {}
+        }
+        if !matches!(
+            reason,
+            Requested | LowConfidence | RepeatedFailure | BotDecided
+        ) {
+            return self.hand_off();
+        }
+        let question = match self.is_closed && self.session.questions.is_empty() {
+            true => self.text(texts::ASK_REQUEST).to_owned(),
+            false => self.next_question().or_else(|| self.hand_off())?,
+        };
+        let farewell = std::mem::take(&mut self.session.farewell);
+        let closed = self.is_closed.then(|| self.text(texts::CLOSED));
+        let passing = self.text(texts::BEFORE_HANDOFF);
+        let parts = [&farewell, closed.unwrap_or_default(), passing, &question];
+        self.request_value(&join(&parts, "\n"))
+    }
+
+    fn hand_off(&mut self) -> Option<String> {
+        use Reason::{BotFailed, Disabled, Supervisor};
+        let needs_queue = matches!(self.session.reason(), BotFailed | Disabled | Supervisor);
+        self.session.choices.clear();
+        self.session.set_stage(match self.is_closed {
+            false => Stage::ToQueue,
+            true if self.bot.ticket_when_closed && !needs_queue => Stage::ToTicket,
+            true => Stage::ToClosedQueue,
+        });
+        None
+    }
+
+    fn question_of(&self, field: &BotField) -> String {
+        let mut tags = std::iter::once(self.language()).chain(LANGUAGES);
+        let question = tags.find_map(|tag| field.questions.get(tag));
+        question.cloned().unwrap_or_default()
+    }
+
+    /// Selects the next field that is missing, and returns its question.
+    fn next_question(&mut self) -> Option<String> {
+        for field in &self.bot.fields {
+            if self.session.fields.iter().any(|it| it.name == field.name) {
+                continue;
+            }
+            let written = self.session.questions.join("\n");
+            let is_email = field.format() == FieldFormat::Email;
+            if let Some(given) = parse_value(field.format(), &written).filter(|_| is_email) {
+                self.session.set_field(&field.name, given);
+                continue;
+            }
+            self.session.asked_field.clone_from(&field.name);
+            self.session.asked_again = false;
+            return Some(self.question_of(field));
+        }
+        None
+    }
+
+    /// Asks for a value. Skipping has no number, because the value can be one.
+    fn request_value(&mut self, question: &str) -> Option<String> {
+        let skip = self.text(texts::SKIP);
+        self.session.set_stage(Stage::Collecting);
+        self.session.choices = vec![choice(skip, Effect::Skip)];
+        Some(format!("{question}\n\n[-] {skip}"))
+    }
+
+    /// Takes the value of the field that was asked for, or else the description of the request.
+    fn collect(&mut self, text: &str) -> Option<String> {
+        let words = intent::normalize(text);
+        let is = |label: Text| label.0.iter().any(|it| intent::normalize(it) == words);
+        let intent = intent::of(text);
+        let is_skipped = words.is_empty() || is(texts::SKIP) || is(texts::PERSON);
+        let is_impatient = matches!(intent, Some(Intent::Person | Intent::Anger));
+        let fields = &self.bot.fields;
+        match fields.iter().find(|it| it.name == self.session.asked_field) {
+            None if is_skipped => {}
+            None => self.note_question(text),
+            Some(field) => {
+                let value = parse_value(field.format(), text).filter(|_| !is_skipped);
+                let is_declined = is_skipped || is_impatient || intent == Some(Intent::No);
+                if value.is_none() && !is_declined && !self.session.asked_again {
+                    self.session.asked_again = true;
+                    let parts = [self.text(texts::INVALID), &self.question_of(field)];
+                    return self.request_value(&parts.join("\n"));
+                }
+                (self.session).set_field(&field.name, value.unwrap_or_default());
+            }
+        }
+        match self.next_question().filter(|_| !is_impatient) {
+            Some(question) => self.request_value(&question),
+            None => self.hand_off(),
+        }
+    }
+}

@@ -1,0 +1,482 @@
+//! Tests for the service, with a fake engine and fake links.
+
+use std::future::ready;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use platform::memory::ManualClock;
+use ports::RecordStore as _;
+use proto_api::rpc::{Rpc, decode_response};
+use proto_api::v1::ConversationState::{self, Closed, Queued};
+use proto_api::v1::{self as api, ErrorReason, Refusal, author};
+use proto_internal::raft::v1::bot_action_request::Action;
+use proto_internal::raft::v1::{BotActionRequest, BotActionResponse, ForwardCall};
+use requests::errors::refusal;
+use requests::methods::{Dispatch, Handlers, MethodTable};
+use service_kit::testing::{self, FixedCluster, MemoryStore};
+use service_kit::{
+    Address, ArticleMatch, ArticleQuery, ChatReply, ChatRequest, Crm, CrmOrder, Dispatcher,
+    Embeddings, Event, Knowledge, Models, NewTicket, Registry, Runner, ServiceContext, Tickets,
+};
+use tokio::time::{Instant, sleep};
+
+use crate::model_test::article;
+use crate::stored::{Session, Wakeup};
+use crate::{register, v1};
+
+const ACCOUNT: &str = "night";
+const CONFIG: &str = r#"
+[hours.never]
+time_zone = "UTC"
+open = ["2099-01-05 09:00-17:00"]
+[queue.night]
+hours = "never"
+[channel_account.night]
+channel = "web"
+site = "fra"
+queue = "night"
+"#;
+
+#[derive(Clone, Default)]
+struct Conversation {
+    summary: api::ConversationSummary,
+    items: Vec<api::CustomerTranscriptItem>,
+    replies: Vec<String>,
+    notes: Vec<String>,
+}
+
+impl Conversation {
+    fn push(&mut self, kind: author::Kind, text: &str, wall_ms: u64) {
+        let message = api::CustomerMessage {
+            author: Some(api::CustomerAuthor {
+                kind: kind.into(),
+                ..Default::default()
+            }),
+            text: text.to_owned(),
+            ..Default::default()
+        };
+        self.items.push(api::CustomerTranscriptItem {
+            sequence: self.items.len() as u64 + 1,
+            wall_ms,
+            content: Some(api::customer_transcript_item::Content::Message(message)),
+            ..Default::default()
+        });
+    }
+}
+
+/// The engine and the other services.
+struct World {
+    memory: Arc<MemoryStore>,
+    conversations: Mutex<Vec<Conversation>>,
+    prompts: Mutex<Vec<ChatRequest>>,
+    tickets: Mutex<Vec<NewTicket>>,
+}
+
+impl World {
+    fn with<R>(&self, id: &str, action: impl FnOnce(&mut Conversation) -> R) -> R {
+        let mut all = self.conversations.lock();
+        action((all.iter_mut().find(|it| it.summary.conversation_id == id)).unwrap())
+    }
+
+    async fn act(
+        &self,
+        request: &BotActionRequest,
+        call: &ForwardCall,
+    ) -> Result<BotActionResponse, Refusal> {
+        let id = &request.conversation_id;
+        if self.with(id, |it| it.summary.owner_epoch) != request.owner_epoch {
+            return Err(refusal(ErrorReason::StaleOwnerEpoch, "stale"));
+        }
+        if !call.attached_txn.is_empty() {
+            let txn = codec::records::decode_txn(&call.attached_txn).unwrap();
+            let committed = self.memory.commit(1, txn).await?;
+            committed.map_err(|_| refusal(ErrorReason::Conflict, "conflict"))?;
+        }
+        self.with(id, |it| match request.action.clone().unwrap() {
+            Action::Reply(text) => {
+                it.push(author::Kind::Bot, &text, 0);
+                it.replies.push(text);
+            }
+            Action::Note(text) => it.notes.push(text),
+            Action::HandOff(_) => (it.summary.state, it.summary.owner_epoch) = (Queued.into(), 1),
+            Action::Close(_) => it.summary.set_state(Closed),
+        });
+        Ok(BotActionResponse::default())
+    }
+}
+
+fn engine(handlers: &mut Handlers<Arc<World>>) {
+    handlers.add::<BotActionRequest>(|world, request, call| Box::pin(world.act(request, call)));
+    handlers.add::<api::GetConversationRequest>(|world, request, _| {
+        Box::pin(ready(Ok(api::GetConversationResponse {
+            conversation: Some(world.with(&request.conversation_id, |it| it.summary.clone())),
+            ..Default::default()
+        })))
+    });
+    handlers.add::<api::GetTranscriptRequest>(|world, request, _| {
+        let items = world.with(&request.conversation_id, |it| it.items.clone());
+        Box::pin(ready(Ok(api::GetTranscriptResponse {
+            items: items[request.after_sequence as usize..].to_vec(),
+            ..Default::default()
+        })))
+    });
+    handlers.add::<api::ListConversationsRequest>(|world, request, _| {
+        let all = world.conversations.lock().clone().into_iter();
+        let found = (all.map(|it| it.summary)).filter(|it| it.state == request.state);
+        Box::pin(ready(Ok(api::ListConversationsResponse {
+            conversations: found.collect(),
+            ..Default::default()
+        })))
+    });
+    handlers.add::<api::KeepWaitingRequest>(|world, request, _| {
+        world.with(&request.conversation_id, |it| {
+            it.summary.asynchronous = true
+        });
+        Box::pin(ready(Ok(Default::default())))
+    });
+}
+
+#[async_trait::async_trait]
+impl Knowledge for World {
+    async fn search_public(&self, query: &ArticleQuery) -> Result<Vec<ArticleMatch>, Refusal> {
+        let matches = query.text.contains("bag");
+        Ok(Vec::from_iter(matches.then(|| article("Bags", 90))))
+    }
+}
+
+/// Replies with the text after the question's colon. `slow` and `endless` select a failure.
+#[async_trait::async_trait]
+impl Models for World {
+    async fn chat(&self, request: &ChatRequest) -> Result<ChatReply, Refusal> {
+        self.prompts.lock().push(request.clone());
+        let question = &request.messages.last().unwrap().text;
+        let text = question.split_once(": ").unwrap().1.to_owned();
+        sleep(Duration::from_secs(if text == "slow" { 60 } else { 1 })).await;
+        Ok(ChatReply {
+            is_truncated: text == "endless",
+            text,
+            tokens: 600,
+        })
+    }
+
+    fn embedding_model(&self, _: Option<&str>) -> Option<String> {
+        None
+    }
+
+    async fn embed(
+        &self,
+        _: Option<&str>,
+        _: &[String],
+        _: Duration,
+    ) -> Result<Embeddings, Refusal> {
+        Ok(Embeddings::default())
+    }
+}
+
+#[async_trait::async_trait]
+impl Crm for World {
+    async fn orders(&self, identity: &Address) -> Result<Option<Vec<CrmOrder>>, Refusal> {
+        Ok(Some(vec![CrmOrder {
+            id: format!("order-of-{}", identity.customer),
+            ..CrmOrder::default()
+        }]))
+    }
+}
+
+#[async_trait::async_trait]
+impl Tickets for World {
+    async fn create(&self, ticket: &NewTicket) -> Result<String, Refusal> {
+        if ticket.subject.contains("refused") {
+            return Err(refusal(ErrorReason::RecordQuotaExceeded, "full"));
+        }
+        self.tickets.lock().push(ticket.clone());
+        Ok("T-7".to_owned())
+    }
+}
+
+struct Fixture {
+    context: ServiceContext,
+    world: Arc<World>,
+    clock: Arc<ManualClock>,
+    methods: MethodTable,
+    _running: (Arc<dyn Dispatcher>, Arc<Runner>),
+}
+
+fn enabled(kind: v1::BotKind) -> v1::Bot {
+    v1::Bot {
+        enabled: true,
+        kind: kind.into(),
+        ..v1::Bot::default()
+    }
+}
+
+impl Fixture {
+    async fn new(bot: v1::Bot) -> Self {
+        let (mut env, clock) = (platform::memory::env(1), Arc::new(ManualClock::default()));
+        clock.advance_ms(1_000);
+        env.clock = clock.clone();
+        let (mut context, memory) = testing::context(env, config::Config::default());
+        let config = format!("{}{CONFIG}", codec::routing_toml::SAMPLE);
+        let config = codec::routing_toml::parse(&config).unwrap();
+        context.cluster = Arc::new(FixedCluster(Some(Arc::new(config))));
+        let world = Arc::new(World {
+            memory,
+            conversations: Mutex::default(),
+            prompts: Mutex::default(),
+            tickets: Mutex::default(),
+        });
+        (context.links.knowledge).set(&(world.clone() as Arc<dyn Knowledge>));
+        (context.links.models).set(&(world.clone() as Arc<dyn Models>));
+        (context.links.crm).set(&(world.clone() as Arc<dyn Crm>));
+        (context.links.tickets).set(&(world.clone() as Arc<dyn Tickets>));
+        let engine = testing::serve_api(&context, Handlers::new(&[engine]), world.clone());
+        let mut registry = Registry::default();
+        register(&context, &mut registry);
+        let runner = Runner::start(&context, registry.workers, registry.timers);
+        let fixture = Self {
+            context,
+            world,
+            clock,
+            methods: registry.methods,
+            _running: (engine, runner),
+        };
+        fixture.set(bot, 0).await.unwrap();
+        fixture
+    }
+
+    async fn call<R: Rpc>(&self, request: &R) -> Result<R::Response, ErrorReason> {
+        let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
+            panic!("the method is not local");
+        };
+        decode_response(handlers.call(&testing::admin_call(request)).await)
+            .map_err(|refused| refused.reason())
+    }
+
+    async fn set(&self, bot: v1::Bot, revision: u64) -> Result<(), ErrorReason> {
+        let request = v1::SetBotRequest {
+            request_id: self.context.env.random.uuid(),
+            account: ACCOUNT.to_owned(),
+            bot: Some(bot),
+            revision,
+        };
+        self.call(&request).await.map(drop)
+    }
+
+    /// Opens a conversation in a queue without opening hours, and reports no event.
+    fn open(&self) -> String {
+        let mut all = self.world.conversations.lock();
+        let id = format!("c1-{}", all.len() + 1);
+        let summary = api::ConversationSummary {
+            conversation_id: id.clone(),
+            state: ConversationState::Bot.into(),
+            account: ACCOUNT.to_owned(),
+            customer: "ann".to_owned(),
+            ..Default::default()
+        };
+        all.push(Conversation {
+            summary,
+            ..Conversation::default()
+        });
+        id
+    }
+
+    fn write(&self, id: &str, text: &str) {
+        let now_ms = self.context.env.clock.now_ms();
+        let kind = self.world.with(id, |it| {
+            it.push(author::Kind::Customer, text, now_ms);
+            match it.items.len() {
+                1 => "conversation.opened",
+                _ => "message.created",
+            }
+        });
+        let data = [("account", ACCOUNT), ("author", "customer")];
+        let event = Event {
+            kind: kind.to_owned(),
+            subject: id.to_owned(),
+            data: data.map(|it| (it.0.to_owned(), it.1.to_owned())).to_vec(),
+            ..Event::default()
+        };
+        self.world.memory.groups[1].append_event(event, now_ms);
+    }
+
+    /// Returns a conversation after the 5 s that a bot may cost.
+    async fn settled(&self, id: &str) -> Conversation {
+        sleep(Duration::from_secs(5)).await;
+        self.world.with(id, |it| it.clone())
+    }
+
+    async fn say(&self, id: &str, text: &str) -> Conversation {
+        self.write(id, text);
+        self.settled(id).await
+    }
+
+    async fn has_records(&self, id: &str) -> bool {
+        let store = &self.context.store;
+        store.get::<Session>(1, id).await.unwrap().is_some()
+            || store.get::<Wakeup>(1, id).await.unwrap().is_some()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn model_answers_with_citations_until_the_token_budget_is_spent() {
+    let mut bot = enabled(v1::BotKind::Llm);
+    bot.conversation_tokens_max = 1_500;
+    let it = Fixture::new(bot).await;
+    let id = it.open();
+    let reply = it.say(&id, "bags: Two.").await.replies.remove(0);
+    assert!(reply.starts_with("Two.\n\nSource: Bags https://example.com/help/bags\n"));
+    it.say(&id, "bags again: Still two.").await;
+    let prompt = it.world.prompts.lock().pop().unwrap().messages;
+    let texts = Vec::from_iter(prompt.iter().map(|it| it.text.as_str()));
+    assert!(texts[0].ends_with("# Bags\nAll about Bags."));
+    assert_eq!(texts[1..], ["bags: Two.", "Two.", "bags again: Still two."]);
+    let spent = it.say(&id, "more bags: Three.").await;
+    assert_eq!(spent.summary.state(), Queued);
+    assert!(spent.notes[0].contains("token limit"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn model_that_has_no_answer_or_invents_a_link_hands_off() {
+    let it = Fixture::new(enabled(v1::BotKind::Llm)).await;
+    for text in [
+        "visas: Yes.",
+        "bags: NO_ANSWER",
+        "bags: 见https://evil.example",
+    ] {
+        let found = it.say(&it.open(), text).await;
+        assert!(found.notes[0].contains("no confident answer"), "{text}");
+        assert!(found.replies[0].contains("connecting you"), "{text}");
+    }
+    assert_eq!(it.world.prompts.lock().len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_looping_and_rambling_bots_lead_to_the_queue_and_open_the_circuit() {
+    let it = Fixture::new(enabled(v1::BotKind::Llm)).await;
+    let looping = it.open();
+    it.say(&looping, "bags: Two.").await;
+    let failures = [
+        (looping, "which bags: Two."),
+        (it.open(), "bags: slow"),
+        (it.open(), "bags: endless"),
+        (it.open(), "bags: Skipped."),
+    ];
+    let began = Instant::now();
+    for (id, text) in failures {
+        let found = it.say(&id, text).await;
+        assert_eq!(found.summary.state(), Queued, "{text}");
+        assert!(found.notes[0].contains("the bot failed"), "{text}");
+        assert!(!it.has_records(&id).await);
+    }
+    assert_eq!(it.world.prompts.lock().len(), 4);
+    tokio::time::sleep_until(began + Duration::from_secs(45)).await;
+    assert!(it.say(&it.open(), "bags: Back.").await.replies[0].starts_with("Back."));
+}
+
+#[tokio::test(start_paused = true)]
+async fn reply_that_a_handoff_has_overtaken_is_dropped() {
+    let mut bot = enabled(v1::BotKind::Llm);
+    bot.answer_while_waiting = true;
+    let it = Fixture::new(bot).await;
+    let conversation_id = it.open();
+    let id = conversation_id.clone();
+    it.write(&id, "bags: Late.");
+    while it.world.prompts.lock().is_empty() {
+        sleep(Duration::from_millis(10)).await;
+    }
+    let request = v1::HandOffConversationRequest { conversation_id };
+    it.call(&request).await.unwrap();
+    it.settled(&id).await;
+    // The refused turn is retried after a delay.
+    it.clock.advance_ms(1_000);
+    let found = it.settled(&id).await;
+    assert_eq!((found.summary.state(), found.replies.len()), (Queued, 1));
+    assert!(found.replies[0].contains("connecting you"));
+    assert!(!it.has_records(&id).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn order_lookup_ignores_a_typed_address() {
+    let mut bot = enabled(v1::BotKind::BuiltIn);
+    bot.order_lookup = true;
+    let it = Fixture::new(bot).await;
+    let found = it.say(&it.open(), "I am bob. Where is my order?").await;
+    assert!(found.replies[0].contains("\n- order-of-ann\n"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn request_outside_opening_hours_becomes_a_ticket_or_else_waits() {
+    let mut bot = enabled(v1::BotKind::BuiltIn);
+    bot.ticket_when_closed = true;
+    let it = Fixture::new(bot).await;
+    let ids = [it.open(), it.open()];
+    for id in &ids {
+        it.world.with(id, |it| it.summary.queue = "night".into());
+    }
+    let taken = it.say(&ids[0], "My visa is lost").await;
+    assert_eq!(taken.summary.state(), Closed);
+    assert!(taken.replies[0].contains("ticket T-7"));
+    assert_eq!(it.world.tickets.lock()[0].subject, "My visa is lost");
+    let queued = it.say(&ids[1], "My visa was refused").await;
+    assert_eq!(queued.summary.state(), Queued);
+    assert!(queued.summary.asynchronous && queued.replies[0].contains("not available"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn missed_conversation_is_greeted_and_an_idle_one_is_closed() {
+    let it = Fixture::new(enabled(v1::BotKind::BuiltIn)).await;
+    let id = it.open();
+    it.clock.advance_ms(60_000);
+    assert!(it.settled(&id).await.replies[0].starts_with("Hello!"));
+    it.clock.advance_ms(86_399_000);
+    assert_eq!(
+        it.settled(&id).await.summary.state(),
+        ConversationState::Bot
+    );
+    it.clock.advance_ms(1_000);
+    assert_eq!(it.settled(&id).await.summary.state(), Closed);
+    assert!(!it.has_records(&id).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn deleting_the_bot_hands_off_its_conversations_and_leaves_no_timer() {
+    let it = Fixture::new(enabled(v1::BotKind::BuiltIn)).await;
+    let id = it.open();
+    it.say(&id, "bags").await;
+    let request = v1::DeleteBotRequest {
+        request_id: "delete".to_owned(),
+        account: ACCOUNT.to_owned(),
+    };
+    it.call(&request).await.unwrap();
+    assert!(it.settled(&id).await.notes[0].contains("disabled"));
+    it.clock.advance_ms(60_000);
+    assert_eq!(it.settled(&id).await.summary.state(), Queued);
+    let control = it.context.store.local_control().0;
+    assert!(control.timers("bot_sweep").next().is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn stale_and_invalid_settings_are_refused() {
+    let it = Fixture::new(enabled(v1::BotKind::BuiltIn)).await;
+    let stale = it.set(v1::Bot::default(), 0).await;
+    assert_eq!(stale, Err(ErrorReason::Conflict));
+    let stored = it.call(&v1::ListBotsRequest {}).await.unwrap().bots;
+    let changes: [fn(&mut v1::Bot); 5] = [
+        |bot| bot.timeout_ms = 4_001,
+        |bot| bot.kind = 9,
+        |bot| bot.fields = vec![v1::BotField::default()],
+        |bot| bot.texts = [("fr".to_owned(), v1::BotTexts::default())].into(),
+        |bot| {
+            bot.set_kind(v1::BotKind::Webhook);
+            (bot.url, bot.secret_name) = ("http://169.254.169.254/".into(), "bot".into());
+        },
+    ];
+    for change in changes {
+        let mut bot = enabled(v1::BotKind::BuiltIn);
+        change(&mut bot);
+        let refused = it.set(bot, stored[0].revision).await;
+        assert_eq!(refused, Err(ErrorReason::FieldInvalid));
+    }
+    assert_eq!(it.call(&v1::ListBotsRequest {}).await.unwrap().bots, stored);
+}

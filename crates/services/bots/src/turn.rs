@@ -1,0 +1,291 @@
+//! The timer that takes one turn of a conversation.
+//!
+//! Invariant: a reply commits in the same log entry as the session that results from it, and under
+//! the owner epoch that the turn began with. A message is therefore answered exactly once, and a
+//! reply that a handoff has overtaken is refused.
+
+use futures::future::try_join;
+use proto_api::v1::author::Kind as AuthorKind;
+use proto_api::v1::customer_transcript_item::Content;
+use proto_api::v1::{
+    ConversationState, ConversationSummary, ErrorReason, GetConversationRequest,
+    GetTranscriptRequest, Refusal,
+};
+use proto_internal::raft::v1::BotActionRequest;
+use proto_internal::raft::v1::bot_action_request::Action;
+use records::Record;
+use requests::errors::refusal;
+use service_kit::{Entity, Stored, Timer, Transaction};
+
+use crate::Service;
+use crate::model::{Dialogue, INPUT_BYTES_MAX, Step};
+use crate::stored::{Reason, Session, Settings, Stage, Wakeup};
+use crate::texts::{join, shorten};
+use crate::v1::Bot;
+use crate::wire::EarlierMessage;
+
+/// How long a conversation stays with a bot without a message from its customer.
+const IDLE_MS: u64 = 86_400_000;
+/// How long a handoff waits for the value of a field.
+const FIELD_WAIT_MS: u64 = 120_000;
+/// How often a conversation is checked without an event, in case one was lost.
+const RECHECK_MS: u64 = 600_000;
+/// How often it is checked until the cell reports messages, just after the first bot is enabled.
+const POLL_MS: u64 = 300;
+/// The delay after a refusal that may last, such as that of a quarantined conversation.
+const BLOCKED_MS: u64 = 10_000;
+const HISTORY_ITEMS: u64 = 20;
+const PAGE_SIZE: u32 = 200;
+
+/// What a turn knows.
+pub(crate) struct Turn {
+    pub(crate) conversation: ConversationSummary,
+    pub(crate) bot: Bot,
+    /// The revision of the bot's settings.
+    pub(crate) revision: u64,
+    pub(crate) is_closed: bool,
+    /// The messages before the new ones.
+    pub(crate) history: Vec<EarlierMessage>,
+    /// The customer's new messages, if there are any.
+    text: Option<String>,
+    /// When the first of them was stored.
+    pub(crate) written_wall_ms: u64,
+    /// The sequence number of the last item that was read.
+    pub(crate) sequence: u64,
+    /// True if the transcript continues after that item.
+    has_more: bool,
+}
+
+pub(crate) fn new_session(conversation: &ConversationSummary) -> Session {
+    Session {
+        conversation_id: conversation.conversation_id.clone(),
+        language: conversation.language.clone(),
+        ..Session::default()
+    }
+}
+
+/// Returns true if the conversation or its session changed during the turn.
+pub(crate) fn is_overtaken(refused: &Refusal) -> bool {
+    use ErrorReason::{Conflict, ConversationClosed, StaleOwnerEpoch};
+    matches!(
+        refused.reason(),
+        Conflict | ConversationClosed | StaleOwnerEpoch
+    )
+}
+
+/// Returns true if a retry would be refused in the same way.
+pub(crate) fn is_permanent(refused: &Refusal) -> bool {
+    let is_unknown = refused.reason() == ErrorReason::OutcomeUnknown;
+    refused.retry_after_ms == 0 && !is_unknown && !is_overtaken(refused)
+}
+
+fn idle_at_ms(session: &Session) -> u64 {
+    match session.stage() {
+        Stage::Waiting => u64::MAX,
+        Stage::Collecting => session.turn_wall_ms + FIELD_WAIT_MS,
+        _ => session.turn_wall_ms + IDLE_MS,
+    }
+}
+
+/// The timer is not outbound, because a pause must not strand customers. During one, the bots that
+/// depend on an outside service hand off.
+#[async_trait::async_trait]
+impl Timer for Service {
+    fn kind(&self) -> &'static str {
+        Wakeup::KIND
+    }
+
+    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
+        use ErrorReason::{ConversationLost, ConversationNotFound};
+        let wakeup = Stored::<Wakeup>::decode(due)?;
+        let id = &wakeup.value.conversation_id;
+        let next_ms = match self.serve(cell, id).await {
+            Ok(next_ms) => next_ms,
+            Err(it) if matches!(it.reason(), ConversationNotFound | ConversationLost) => None,
+            Err(it) if is_overtaken(&it) => Some(self.now_ms() + POLL_MS),
+            Err(it) if is_permanent(&it) => {
+                let reason = it.reason().as_str_name();
+                tracing::warn!(
+                    conversation = id,
+                    reason,
+                    "a bot cannot act, and will retry"
+                );
+                Some(self.now_ms() + BLOCKED_MS)
+            }
+            Err(transient) => return Err(transient),
+        };
+        let mut writes = Transaction::default();
+        writes.require_unchanged(&wakeup);
+        match next_ms {
+            Some(due_wall_ms) => writes.put(&Wakeup {
+                conversation_id: id.clone(),
+                due_wall_ms,
+            }),
+            None => writes.delete::<Wakeup>(id).delete::<Session>(id),
+        };
+        self.context.store.commit(cell, writes).await.map(drop)
+    }
+}
+
+impl Service {
+    /// Does what is due, and returns when to look again. Returns `None` if the bot is done.
+    async fn serve(&self, cell: u32, id: &str) -> Result<Option<u64>, Refusal> {
+        use ConversationState::{Offered, Queued};
+        let store = &self.context.store;
+        let has_events =
+            (store.replica(cell)).is_some_and(|it| it.records().wants_message_events());
+        let request = GetConversationRequest {
+            conversation_id: id.to_owned(),
+        };
+        let found = self.context.api.call_as_system(&request);
+        let (found, stored) = try_join(found, store.get::<Session>(cell, id)).await?;
+        let conversation = found.conversation.unwrap_or_default();
+        let settings = (store.local_control()).get::<Settings>(&conversation.account)?;
+        let revision = settings.as_ref().map_or(0, |it| it.revision);
+        let bot = settings.and_then(|it| it.value.bot).unwrap_or_default();
+        let mut session =
+            (stored.as_ref()).map_or_else(|| new_session(&conversation), |it| it.value.clone());
+        let keeps_answering = bot.enabled && bot.answer_while_waiting;
+        match conversation.state() {
+            ConversationState::Bot => {}
+            Queued | Offered if keeps_answering && session.stage() == Stage::Waiting => {}
+            _ => return Ok(None),
+        }
+        let mut turn = Turn {
+            is_closed: self.closure(&conversation.queue).is_some(),
+            conversation,
+            bot,
+            revision,
+            history: Vec::new(),
+            text: None,
+            written_wall_ms: 0,
+            sequence: session.handled_sequence,
+            has_more: false,
+        };
+        // A test conversation must not leave a real ticket behind.
+        turn.bot.ticket_when_closed &= !turn.conversation.synthetic;
+        if !session.is_ending() {
+            self.read_messages(&mut turn).await?;
+            self.take(cell, &turn, stored.as_ref(), &mut session)
+                .await?;
+        }
+        if session.is_ending() {
+            let ending = self.end(cell, &turn.conversation, session, keeps_answering);
+            return ending.await.map(|()| Some(self.now_ms()));
+        }
+        let delay_ms = match has_events && !turn.has_more {
+            true => RECHECK_MS,
+            false => POLL_MS,
+        };
+        Ok(Some(idle_at_ms(&session).min(self.now_ms() + delay_ms)))
+    }
+
+    /// Reads the customer's view of the transcript, which has no internal notes.
+    async fn read_messages(&self, turn: &mut Turn) -> Result<(), Refusal> {
+        let handled = turn.sequence;
+        let request = GetTranscriptRequest {
+            conversation_id: turn.conversation.conversation_id.clone(),
+            after_sequence: handled.saturating_sub(HISTORY_ITEMS),
+            page_size: PAGE_SIZE,
+        };
+        let page = self.context.api.call_as_system(&request).await?;
+        for item in page.items {
+            turn.sequence = turn.sequence.max(item.sequence);
+            let Some(Content::Message(message)) = item.content else {
+                continue;
+            };
+            let author = message.author.unwrap_or_default().kind();
+            let text = shorten(unicode_text::trim(&message.text), INPUT_BYTES_MAX);
+            match author {
+                AuthorKind::Customer if item.sequence > handled => {
+                    let earlier = turn.text.take().unwrap_or_else(|| {
+                        turn.written_wall_ms = item.wall_ms;
+                        String::new()
+                    });
+                    turn.text = Some(shorten(&join(&[&earlier, &text], "\n"), INPUT_BYTES_MAX));
+                }
+                AuthorKind::Customer | AuthorKind::Bot => turn.history.push(EarlierMessage {
+                    from_customer: author == AuthorKind::Customer,
+                    text,
+                }),
+                _ => {}
+            }
+        }
+        let excess = turn.history.len().saturating_sub(HISTORY_ITEMS as usize);
+        turn.history.drain(..excess);
+        turn.has_more = page.has_more;
+        Ok(())
+    }
+
+    /// Advances the dialogue if there is a cause, and commits the session with its reply.
+    async fn take(
+        &self,
+        cell: u32,
+        turn: &Turn,
+        stored: Option<&Stored<Session>>,
+        session: &mut Session,
+    ) -> Result<(), Refusal> {
+        let is_idle = self.now_ms() >= idle_at_ms(session);
+        let mut dialogue = Dialogue {
+            bot: &turn.bot,
+            session,
+            is_closed: turn.is_closed,
+        };
+        let reply = match &turn.text {
+            _ if !turn.bot.enabled => dialogue.leave(Reason::Disabled),
+            Some(text) => match dialogue.hear(text) {
+                Step::Reply(reply) => reply,
+                Step::Ask(query) => {
+                    let answer = self.answer(turn, dialogue.session, query).await;
+                    dialogue.receive(answer)
+                }
+            },
+            None if stored.is_none() => dialogue.greet(),
+            None if turn.has_more => None,
+            None if is_idle => {
+                dialogue.time_out();
+                None
+            }
+            None => return Ok(()),
+        };
+        dialogue.session.handled_sequence = turn.sequence;
+        dialogue.session.turn_wall_ms = self.now_ms();
+        if let Some(reply) = reply {
+            let mut writes = Transaction::default();
+            writes.create_or_update(stored, dialogue.session);
+            let action = (turn.sequence.to_string(), Action::Reply(reply));
+            match self.act(cell, &turn.conversation, action, writes).await {
+                // The conversation or the store is full.
+                Err(refused) if is_permanent(&refused) => dialogue.leave(Reason::BotFailed),
+                sent => return sent,
+            };
+        }
+        let mut writes = Transaction::default();
+        writes.create_or_update(stored, session).use_reserve();
+        let committed = self.context.store.commit(cell, writes).await?;
+        let changed = || refusal(ErrorReason::Conflict, "the bot's session has changed");
+        committed.map(drop).ok_or_else(changed)
+    }
+
+    /// Commits an action together with `writes`. Its name makes it idempotent.
+    pub(crate) async fn act(
+        &self,
+        cell: u32,
+        conversation: &ConversationSummary,
+        (name, action): (String, Action),
+        writes: Transaction,
+    ) -> Result<(), Refusal> {
+        let request = BotActionRequest {
+            conversation_id: conversation.conversation_id.clone(),
+            request_id: format!("bot-{name}"),
+            owner_epoch: conversation.owner_epoch,
+            action: Some(action),
+        };
+        let attached = match writes.is_empty() {
+            true => Vec::new(),
+            false => self.context.store.attachment(cell, writes),
+        };
+        let api = &self.context.api;
+        (api.call_as_system_with_writes(&request, attached).await).map(drop)
+    }
+}

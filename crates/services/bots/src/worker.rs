@@ -1,0 +1,236 @@
+//! The records of conversations, and the two things that wake a bot: events and a periodic sweep.
+//!
+//! Invariant: a session exists only together with its wakeup, whose timer deletes both when the bot
+//! is done. They are separate records, so that a new message never conflicts with a turn.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto_api::v1::{ConversationState, ListConversationsRequest, Refusal};
+use records::{Key, Record};
+use requests::bot_records::BOT_ACCOUNT;
+use requests::validate;
+use serde_json::{Value, json};
+use service_kit::{
+    CONTROL_GROUP, DataSubject, Entity, FeedEvent, Order, PersonalData, Scan, ServiceContext,
+    Snapshot, Stored, Timer, Transaction, Worker,
+};
+
+use crate::Service;
+use crate::stored::{Session, Sweep, Wakeup};
+
+const SWEEP_INTERVAL_MS: u64 = 60_000;
+/// The interval for one minute after a change, while replicas may disagree about it.
+const EAGER_SWEEP_INTERVAL_MS: u64 = 3_000;
+const SESSION_RETENTION_MS: u64 = 30 * 86_400_000;
+
+impl Entity for Session {
+    const KIND: &'static str = "bot_session";
+
+    fn id(&self) -> String {
+        self.conversation_id.clone()
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        self.turn_wall_ms + SESSION_RETENTION_MS
+    }
+}
+
+impl Entity for Wakeup {
+    const KIND: &'static str = "bot_wakeup";
+    // In a full store, conversations must still reach their queues.
+    const RESERVED: bool = true;
+
+    fn id(&self) -> String {
+        self.conversation_id.clone()
+    }
+
+    fn due_at_ms(&self) -> u64 {
+        self.due_wall_ms
+    }
+}
+
+impl Entity for Sweep {
+    const KIND: &'static str = "bot_sweep";
+    const RESERVED: bool = true;
+
+    fn id(&self) -> String {
+        "sweep".to_owned()
+    }
+
+    fn due_at_ms(&self) -> u64 {
+        self.due_wall_ms
+    }
+}
+
+fn has_bot(context: &ServiceContext, account: &str) -> bool {
+    let control = context.store.local_control().0;
+    control.get(&Key::new(BOT_ACCOUNT, account)).is_some()
+}
+
+fn has_any_bot(context: &ServiceContext) -> bool {
+    let control = context.store.local_control().0;
+    control.of_kind(BOT_ACCOUNT).next().is_some()
+}
+
+/// Returns a wakeup that is due on any node's clock.
+fn wakeup(conversation_id: &str) -> Wakeup {
+    Wakeup {
+        conversation_id: conversation_id.to_owned(),
+        due_wall_ms: 1,
+    }
+}
+
+impl Worker for Service {
+    fn name(&self) -> &'static str {
+        "bots"
+    }
+
+    fn wants_message_events(&self) -> bool {
+        has_any_bot(&self.context)
+    }
+
+    fn handle(
+        &self,
+        _group: u32,
+        records: &Snapshot,
+        entry: &FeedEvent,
+        writes: &mut Transaction,
+    ) -> Result<(), Refusal> {
+        let event = &entry.event;
+        let fact = |name: &str| {
+            let found = event.data.iter().find(|fact| fact.0 == name);
+            found.map_or("", |fact| fact.1.as_str())
+        };
+        // A wakeup that is only in `writes` is already due.
+        let is_served = || (records.0.get(&Key::new(Wakeup::KIND, &event.subject))).is_some();
+        let wakes = match event.kind.as_str() {
+            "conversation.opened" => has_bot(&self.context, fact("account")),
+            "message.created" => fact("author") == "customer" && is_served(),
+            "conversation.assigned" | "conversation.closed" | "conversation.abandoned" => {
+                is_served()
+            }
+            _ => false,
+        };
+        if wakes {
+            writes.overwrite(&Wakeup {
+                due_wall_ms: entry.wall_ms.min(self.now_ms()).max(1),
+                ..wakeup(&event.subject)
+            });
+        }
+        Ok(())
+    }
+}
+
+/// Wakes the conversations whose bot is disabled, and those that the worker has missed. It runs
+/// while there is a bot or a conversation with one.
+pub(crate) struct Sweeper(pub(crate) ServiceContext);
+
+impl Sweeper {
+    /// Returns the IDs of a cell's conversations that have a wakeup.
+    async fn served(&self, cell: u32) -> Result<BTreeSet<String>, Refusal> {
+        let (mut ids, mut scan) = (BTreeSet::new(), Scan::prefix(Wakeup::KIND, Order::Id, ""));
+        loop {
+            let page = self.0.store.scan::<Wakeup>(cell, scan.clone()).await?;
+            ids.extend(page.items.into_iter().map(|it| it.value.conversation_id));
+            scan.cursor = page.next_cursor;
+            if scan.cursor.is_empty() {
+                return Ok(ids);
+            }
+        }
+    }
+
+    /// Returns true if some conversation may still be with a bot.
+    async fn sweep(&self) -> Result<bool, Refusal> {
+        let mut request = ListConversationsRequest {
+            state: ConversationState::Bot.into(),
+            page_size: 1_000,
+            ..ListConversationsRequest::default()
+        };
+        let (mut served, mut has_any) = (BTreeMap::new(), false);
+        loop {
+            let page = self.0.api.call_as_system(&request).await?;
+            has_any |= !page.conversations.is_empty() || !page.missing_cells.is_empty();
+            let mut by_cell: BTreeMap<u32, Transaction> = BTreeMap::new();
+            for found in &page.conversations {
+                let cell = validate::conversation(&found.conversation_id)?.cell.0;
+                let ids: &BTreeSet<String> = match served.get(&cell) {
+                    Some(ids) => ids,
+                    None => served.entry(cell).or_insert(self.served(cell).await?),
+                };
+                if !ids.contains(&found.conversation_id) || !has_bot(&self.0, &found.account) {
+                    (by_cell.entry(cell).or_default()).put(&wakeup(&found.conversation_id));
+                }
+            }
+            for (cell, writes) in by_cell {
+                self.0.store.commit(cell, writes).await?;
+            }
+            request.page_token = page.next_page_token;
+            if request.page_token.is_empty() {
+                return Ok(has_any);
+            }
+        }
+    }
+}
+
+#[async_trait::async_trait]
+impl Timer for Sweeper {
+    fn kind(&self) -> &'static str {
+        Sweep::KIND
+    }
+
+    async fn fire(&self, _group: u32, due: &Record) -> Result<(), Refusal> {
+        let read = Stored::<Sweep>::decode(due)?;
+        let is_needed = self.sweep().await? || has_any_bot(&self.0);
+        let now_ms = self.0.env.clock.now_ms();
+        let is_recent = now_ms < read.value.changed_wall_ms + SWEEP_INTERVAL_MS;
+        let interval_ms = match is_recent {
+            true => EAGER_SWEEP_INTERVAL_MS,
+            false => SWEEP_INTERVAL_MS,
+        };
+        let mut writes = Transaction::default();
+        writes.require_unchanged(&read);
+        match is_needed || is_recent {
+            true => writes.put(&Sweep {
+                due_wall_ms: now_ms + interval_ms,
+                ..read.value
+            }),
+            false => writes.delete::<Sweep>(&read.value.id()),
+        };
+        self.0.store.commit(CONTROL_GROUP, writes).await.map(drop)
+    }
+}
+
+impl Service {
+    /// Returns a customer's sessions, each with its cell.
+    async fn sessions(&self, subject: &DataSubject) -> Result<Vec<(u32, Session)>, Refusal> {
+        let mut found = Vec::new();
+        for id in &subject.conversation_ids {
+            let cell = validate::conversation(id)?.cell.0;
+            let stored = self.context.store.get::<Session>(cell, id).await?;
+            found.extend(stored.map(|stored| (cell, stored.value)));
+        }
+        Ok(found)
+    }
+}
+
+#[async_trait::async_trait]
+impl PersonalData for Service {
+    async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
+        let export = |(_, session): (u32, Session)| {
+            let summary = session.summary();
+            let value = json!({"conversationId": session.conversation_id, "summary": summary});
+            (Session::KIND, value)
+        };
+        let sessions = self.sessions(subject).await?;
+        Ok(sessions.into_iter().map(export).collect())
+    }
+
+    async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
+        for (cell, session) in self.sessions(subject).await? {
+            let mut writes = Transaction::default();
+            writes.delete::<Session>(&session.conversation_id);
+            self.context.store.commit(cell, writes).await?;
+        }
+        Ok(())
+    }
+}

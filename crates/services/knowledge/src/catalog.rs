@@ -1,0 +1,321 @@
+//! The index of the published articles.
+//!
+//! Full-text search finds the candidates, with one document for each article, and `ranking` orders
+//! them. Translations of one article count as one result. All methods block.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use fulltext::{Document, Error, Index, Query};
+use parking_lot::Mutex;
+
+use crate::model::split_id;
+use crate::ranking::{Candidate, Evidence, Lengths, Profile, Weights, keywords};
+use crate::semantic::{self, Embedding};
+use crate::v1::ArticleContent;
+use crate::{language, markdown};
+
+/// The number of articles that full-text search passes to the ranking.
+const CANDIDATES: usize = 20;
+/// The number of articles that the embeddings add to them, at most.
+const SEMANTIC_CANDIDATES: usize = 10;
+const QUERY_CHARS_MAX: usize = 500;
+/// Each update adds a segment to the full-text index, so it is rebuilt after this many.
+const UPDATES_MAX: u32 = 16;
+/// Nothing is found unless a leading result has this share of the question's significant words.
+const COVERAGE_MIN: f32 = 0.2;
+/// The number of results that count as leading.
+const LEADING: usize = 5;
+/// A result needs this share of the best score.
+const SCORE_SHARE_MIN: f32 = 0.3;
+/// A translation needs this share of the best one's similarity to be preferred for its language.
+const TRANSLATION_SHARE_MIN: f32 = 0.6;
+const PUBLIC_FILTER: &str = "public";
+
+/// A published article.
+pub(crate) struct Entry {
+    pub(crate) id: String,
+    /// The revision of the record with its text.
+    pub(crate) revision: u64,
+    pub(crate) title: String,
+    pub(crate) category: String,
+    pub(crate) excerpt: String,
+    pub(crate) is_internal: bool,
+    /// Set in the background, if an embeddings endpoint is configured.
+    pub(crate) embedding: Mutex<Option<Embedding>>,
+    profile: Profile,
+}
+
+/// What an update does with one article.
+pub(crate) enum Source {
+    Unchanged(Arc<Entry>),
+    /// The ID, the revision and the content.
+    New(String, u64, ArticleContent),
+}
+
+/// A question to a [`Catalog`].
+#[derive(Debug, Clone, Default)]
+pub struct Search {
+    /// The question, of which the first 500 characters are used.
+    pub text: String,
+    /// The reader's language tag. May be empty.
+    pub language: String,
+    /// True if internal articles may be found.
+    pub is_staff: bool,
+    /// The maximum number of results.
+    pub limit: usize,
+}
+
+impl Search {
+    pub(crate) fn question(&self) -> String {
+        self.text.chars().take(QUERY_CHARS_MAX).collect()
+    }
+}
+
+/// An article that matches a question.
+pub struct Found {
+    pub(crate) entry: Arc<Entry>,
+    /// The estimated probability that it answers the question, from 0 to 100.
+    pub confidence_percent: u32,
+    /// True if a person who searches would consider it a result: it has most of the words, or is
+    /// likely to be the answer.
+    pub(crate) is_good: bool,
+}
+
+impl Found {
+    /// Returns the article's ID.
+    pub fn article_id(&self) -> &str {
+        &self.entry.id
+    }
+}
+
+/// A set of translations with their combined evidence.
+struct Topic<'a> {
+    entry: &'a Arc<Entry>,
+    evidence: Evidence,
+    lift: f32,
+}
+
+impl Topic<'_> {
+    fn score(&self) -> f32 {
+        self.evidence.score() + semantic::WEIGHT * self.lift
+    }
+}
+
+/// The searchable form of a set of articles.
+pub struct Catalog {
+    /// Sorted by ID.
+    pub(crate) entries: Vec<Arc<Entry>>,
+    lengths: Vec<Lengths>,
+    weights: Weights,
+    /// Shared with the catalogs before and after an update, so a hit may have no entry.
+    index: Index,
+    updates: u32,
+}
+
+impl Catalog {
+    /// Indexes articles that have distinct IDs.
+    ///
+    /// # Errors
+    /// Fails if the full-text index cannot be built.
+    pub fn new(
+        articles: impl IntoIterator<Item = (String, ArticleContent)>,
+    ) -> Result<Self, Error> {
+        let new = |(id, content)| Source::New(id, 0, content);
+        Self::build(None, articles.into_iter().map(new))
+    }
+
+    /// Returns true if [`Self::build`] may start from this catalog.
+    pub(crate) fn is_updatable(&self) -> bool {
+        self.updates < UPDATES_MAX
+    }
+
+    /// Indexes `sources`, whose unchanged entries must be those of `previous`.
+    pub(crate) fn build(
+        previous: Option<&Self>,
+        sources: impl Iterator<Item = Source>,
+    ) -> Result<Self, Error> {
+        let index = previous.map_or_else(Index::in_memory, |it| Ok(it.index.clone()))?;
+        let (mut sources, mut entries) = (sources.peekable(), Vec::new());
+        // A writer has threads, which a cluster without articles does not need.
+        if sources.peek().is_some() {
+            let mut writer = index.writer()?;
+            for source in sources {
+                entries.push(match source {
+                    Source::Unchanged(entry) => entry,
+                    Source::New(id, revision, content) => {
+                        if previous.is_some() {
+                            writer.delete(&id);
+                        }
+                        Arc::new(add(&mut writer, (id, revision), content)?)
+                    }
+                });
+            }
+            entries.sort_by(|a, b| a.id.cmp(&b.id));
+            let earlier = previous.iter().flat_map(|it| &it.entries);
+            for gone in earlier.filter(|it| position(&entries, &it.id).is_none()) {
+                writer.delete(&gone.id);
+            }
+            writer.commit("")?;
+        }
+        let profiles = Vec::from_iter(entries.iter().map(|entry| &entry.profile));
+        let (weights, lengths) = Weights::fit(&profiles);
+        Ok(Self {
+            index: match entries.is_empty() {
+                true => Index::in_memory()?,
+                false => index,
+            },
+            entries,
+            lengths,
+            weights,
+            updates: previous.map_or(0, |it| it.updates + 1),
+        })
+    }
+
+    pub(crate) fn get(&self, id: &str) -> Option<&Arc<Entry>> {
+        position(&self.entries, id).map(|at| &self.entries[at])
+    }
+
+    /// Returns the best matches by keywords, best first.
+    ///
+    /// # Errors
+    /// Fails if the full-text index cannot be read.
+    pub fn search(&self, search: &Search) -> Result<Vec<Found>, Error> {
+        self.search_with(search, None)
+    }
+
+    /// Like [`Self::search`], and also compares the question's embedding, if there is one.
+    pub(crate) fn search_with(
+        &self,
+        search: &Search,
+        embedding: Option<&Embedding>,
+    ) -> Result<Vec<Found>, Error> {
+        let question = search.question();
+        let is_visible = |entry: &Entry| search.is_staff || !entry.is_internal;
+        let filters = Vec::from_iter((!search.is_staff).then(|| vec![PUBLIC_FILTER.to_owned()]));
+        let hits = self.index.search(&Query {
+            text: &keywords(&question),
+            any_word: true,
+            filters: &filters,
+            limit: CANDIDATES.max(search.limit),
+        })?;
+        let best = hits.first().map_or(1.0, |hit| hit.score.max(f32::EPSILON));
+        let located =
+            |hit: &fulltext::Hit| Some((position(&self.entries, &hit.id)?, hit.score / best));
+        let mut bm25 = BTreeMap::from_iter(hits.iter().filter_map(located));
+        bm25.retain(|at, _| is_visible(&self.entries[*at]));
+        let lifts = embedding.map(|it| semantic::lifts(it, &self.entries, is_visible));
+        let lifts = lifts.unwrap_or_default();
+        for (at, _) in lifts.iter().take(SEMANTIC_CANDIDATES) {
+            bm25.entry(*at).or_insert(0.0);
+        }
+        let candidates = Vec::from_iter(bm25.iter().map(|(at, bm25)| Candidate {
+            profile: &self.entries[*at].profile,
+            lengths: &self.lengths[*at],
+            bm25: *bm25,
+        }));
+        let mut by_slug: BTreeMap<&str, Vec<Topic<'_>>> = BTreeMap::new();
+        for (at, evidence) in bm25
+            .keys()
+            .zip(self.weights.compare(&question, &candidates))
+        {
+            let entry = &self.entries[*at];
+            let lift = lifts.iter().find(|it| it.0 == *at).map_or(0.0, |it| it.1);
+            let translations = by_slug.entry(split_id(&entry.id).0).or_default();
+            translations.push(Topic {
+                entry,
+                evidence,
+                lift,
+            });
+        }
+        let tag = language::normalize(&search.language).unwrap_or_default();
+        let mut topics = Vec::from_iter(by_slug.values().filter_map(|it| merge(it, &tag)));
+        topics.sort_by(|a, b| b.score().total_cmp(&a.score()));
+        Ok(results(&topics, search.limit))
+    }
+}
+
+fn position(entries: &[Arc<Entry>], id: &str) -> Option<usize> {
+    entries.binary_search_by(|it| it.id.as_str().cmp(id)).ok()
+}
+
+/// Adds an article to the full-text index, and returns its entry.
+fn add(
+    writer: &mut fulltext::Writer,
+    (id, revision): (String, u64),
+    content: ArticleContent,
+) -> Result<Entry, Error> {
+    let body = markdown::plain_text(&markdown::parse(&content.body, ""), None);
+    writer.add(&Document {
+        id: &id,
+        title: &content.title,
+        text: &format!("{}\n{body}", content.questions.join("\n")),
+        filters: (!content.internal)
+            .then(|| PUBLIC_FILTER.to_owned())
+            .as_slice(),
+    })?;
+    let excerpt = markdown::excerpt(&body);
+    let substitute = content.questions.is_empty().then_some(&excerpt);
+    let phrases = (content.questions.iter().chain([&content.title])).chain(substitute);
+    Ok(Entry {
+        profile: Profile::new(phrases.map(String::as_str), &body),
+        id,
+        revision,
+        title: content.title,
+        category: content.category,
+        excerpt,
+        is_internal: content.internal,
+        embedding: Mutex::default(),
+    })
+}
+
+/// Combines translations, and picks the reader's language unless the question is in another one.
+fn merge<'a>(translations: &[Topic<'a>], tag: &str) -> Option<Topic<'a>> {
+    let similarity = |it: &Topic<'_>| it.evidence.similarity;
+    let best = (translations.iter()).max_by(|a, b| similarity(a).total_cmp(&similarity(b)))?;
+    // If only the embeddings match, the question does not reveal a language.
+    let shares_words = best.evidence.coverage >= COVERAGE_MIN;
+    let least = TRANSLATION_SHARE_MIN * similarity(best);
+    let is_close = |it: &&Topic<'_>| !shares_words || similarity(it) >= least;
+    let preference = |it: &&Topic<'_>| {
+        let fit = |tag| language::fit(split_id(&it.entry.id).1, tag);
+        (
+            fit(tag),
+            shares_words && it.entry.id == best.entry.id,
+            fit("en"),
+        )
+    };
+    let chosen = translations.iter().filter(is_close).max_by_key(preference);
+    Some(Topic {
+        entry: chosen.unwrap_or(best).entry,
+        evidence: Evidence {
+            regression: translations.iter().map(|it| it.evidence.regression).sum(),
+            ..best.evidence
+        },
+        lift: translations.iter().map(|it| it.lift).fold(0.0, f32::max),
+    })
+}
+
+/// Turns sorted topics into results, without those that share only incidental words.
+fn results(topics: &[Topic<'_>], limit: usize) -> Vec<Found> {
+    let is_related =
+        |it: &Topic<'_>| it.evidence.coverage >= COVERAGE_MIN || it.lift >= semantic::LIFT_MIN;
+    if !topics.iter().take(LEADING).any(is_related) {
+        return Vec::new();
+    }
+    let least = SCORE_SHARE_MIN * topics.first().map_or(0.0, Topic::score);
+    let found = |topic: &Topic<'_>| {
+        let rivals = || topics.iter().filter(|it| it.entry.id != topic.entry.id);
+        let score = rivals().map(|it| it.evidence.score()).fold(0.0, f32::max);
+        let lift = rivals().map(|it| it.lift).fold(0.0, f32::max);
+        let confidence = topic.evidence.confidence(score);
+        let confidence = confidence.max(semantic::confidence(topic.lift, lift));
+        Found {
+            entry: topic.entry.clone(),
+            confidence_percent: (confidence * 100.0) as u32,
+            is_good: confidence >= 0.5 || topic.evidence.coverage > 0.6,
+        }
+    };
+    let kept = topics.iter().take_while(|it| it.score() >= least);
+    kept.take(limit).map(found).collect()
+}

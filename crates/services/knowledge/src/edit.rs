@@ -1,0 +1,249 @@
+//! Saves, reviews, publishes and deletes articles.
+//!
+//! Invariant: every change of a text also rewrites its article, so the article's revision guards all
+//! of its records.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto_api::v1::{ErrorReason, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use records::{Key, Query};
+use requests::errors::{already_exists, field_invalid, not_found, refusal};
+use requests::methods::Handlers;
+use requests::validate;
+use service_kit::{CONTROL_GROUP, Entity as _, Event, Stored, Transaction, principal};
+
+use crate::model::{self, DRAFT, Edit, text_id};
+use crate::stored::{Article, Publication, Text, Votes};
+use crate::v1::{self, ArticleAction as Action};
+use crate::{Service, images};
+
+const ARTICLES_MAX: u64 = 20_000;
+/// How long a response waits for the local replica to contain the change.
+const CATCH_UP_WAIT: Duration = Duration::from_secs(1);
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
+    handlers.add::<v1::SaveArticleRequest>(|it, request, call| Box::pin(it.save(request, call)));
+    handlers
+        .add::<v1::ChangeArticleRequest>(|it, request, call| Box::pin(it.change(request, call)));
+    handlers
+        .add::<v1::DeleteArticleRequest>(|it, request, call| Box::pin(it.delete(request, call)));
+}
+
+impl Service {
+    async fn save(
+        &self,
+        request: &v1::SaveArticleRequest,
+        call: &ForwardCall,
+    ) -> Result<v1::SaveArticleResponse, Refusal> {
+        let (caller, store) = (principal(call)?, &self.context.store);
+        let action = match Action::try_from(request.action) {
+            Ok(action @ (Action::Unspecified | Action::Submit | Action::Publish)) => action,
+            _ => return Err(field_invalid("action", "must be SUBMIT, PUBLISH or unset")),
+        };
+        let content = request.content.clone();
+        let content = content.ok_or_else(|| field_invalid("content", "is required"))?;
+        let text = (self.context.env.compute).run(move || model::draft(&content));
+        let text = text.await?;
+        let is_new = request.article_id.is_empty();
+        let mut new = Edit::default();
+        if is_new {
+            new.article.id = model::new_id(&request.slug, &request.language, &text.title)?;
+        }
+        if !request.conversation_id.is_empty() {
+            let id = validate::conversation(&request.conversation_id)?;
+            new.article.conversation_id = id.to_string();
+        }
+        let rule = || async {
+            self.check_room(is_new)?;
+            let mut writes = Transaction::default();
+            let before = match is_new {
+                true => self.begin_new(&new, &mut writes).await?,
+                false => (self.begin(&request.article_id, request.revision, &mut writes)).await?,
+            };
+            images::claim(&self.context, &text.image_ids, &mut writes).await?;
+            let mut after = before.clone();
+            after.save(text.clone(), caller);
+            let event = after.apply((action, ""), caller, self.now_ms())?;
+            writes_between(&before, &after, &mut writes);
+            announce(event, &after.article, &caller.label(), &mut writes);
+            let article = Some(self.summary_of(&after)?);
+            Ok((writes, v1::SaveArticleResponse { article }))
+        };
+        let target = (CONTROL_GROUP, request.request_id.as_str());
+        let response = store.write(call, target, rule).await?;
+        self.catch_up().await;
+        Ok(response)
+    }
+
+    async fn change(
+        &self,
+        request: &v1::ChangeArticleRequest,
+        call: &ForwardCall,
+    ) -> Result<v1::ChangeArticleResponse, Refusal> {
+        let caller = principal(call)?;
+        if request.action() == Action::Unspecified {
+            return Err(field_invalid("action", "is required"));
+        }
+        let note = model::line("note", &request.note, 1_000)?;
+        let rule = || async {
+            let mut writes = Transaction::default();
+            let before = (self.begin(&request.article_id, request.revision, &mut writes)).await?;
+            let mut after = before.clone();
+            let event = after.apply((request.action(), &note), caller, self.now_ms())?;
+            writes_between(&before, &after, &mut writes);
+            announce(event, &after.article, &caller.label(), &mut writes);
+            if request.action() == Action::Unpublish {
+                writes.use_reserve();
+            }
+            let article = Some(self.summary_of(&after)?);
+            Ok((writes, v1::ChangeArticleResponse { article }))
+        };
+        let target = (CONTROL_GROUP, request.request_id.as_str());
+        let response = self.context.store.write(call, target, rule).await?;
+        self.catch_up().await;
+        Ok(response)
+    }
+
+    async fn delete(
+        &self,
+        request: &v1::DeleteArticleRequest,
+        call: &ForwardCall,
+    ) -> Result<v1::DeleteArticleResponse, Refusal> {
+        let (id, caller) = (&request.article_id, principal(call)?.label());
+        let rule = || async {
+            let mut writes = Transaction::default();
+            let article = (self.begin(id, request.revision, &mut writes).await?).article;
+            writes.delete::<Article>(id).delete::<Votes>(id);
+            for version in article.versions.iter().map(|it| it.number).chain([DRAFT]) {
+                writes.delete::<Text>(&text_id(id, version));
+            }
+            if article.published_version > 0 {
+                writes.put(&Publication {});
+                announce(Some("article.unpublished"), &article, &caller, &mut writes);
+            }
+            Ok((writes, v1::DeleteArticleResponse {}))
+        };
+        let target = (CONTROL_GROUP, request.request_id.as_str());
+        let response = self.context.store.write(call, target, rule).await?;
+        self.catch_up().await;
+        Ok(response)
+    }
+
+    /// Reads an article that must have this revision, and makes `writes` depend on it.
+    async fn begin(
+        &self,
+        id: &str,
+        revision: u64,
+        writes: &mut Transaction,
+    ) -> Result<Edit, Refusal> {
+        model::check_id(id)?;
+        let store = &self.context.store;
+        let found = store.get::<Article>(CONTROL_GROUP, id).await?;
+        let found = found.ok_or_else(|| not_found(Article::KIND, id))?;
+        if found.value.revision != revision {
+            let message = "the article has changed since it was read; read it and try again";
+            return Err(refusal(ErrorReason::Conflict, message));
+        }
+        writes.require_unchanged(&found);
+        let text = async |version| {
+            let found = store
+                .get::<Text>(CONTROL_GROUP, &text_id(id, version))
+                .await;
+            found.map(|found: Option<Stored<Text>>| found.map(|it| it.value))
+        };
+        Ok(Edit {
+            draft: text(DRAFT).await?,
+            published: match found.value.published_version {
+                0 => None,
+                version => text(version).await?,
+            },
+            article: found.value,
+        })
+    }
+
+    async fn begin_new(&self, new: &Edit, writes: &mut Transaction) -> Result<Edit, Refusal> {
+        let (id, store) = (&new.article.id, &self.context.store);
+        writes.require_absent::<Article>(id);
+        match store.get::<Article>(CONTROL_GROUP, id).await? {
+            Some(_) => Err(already_exists(Article::KIND, id)),
+            None => Ok(new.clone()),
+        }
+    }
+
+    /// Keeps articles from taking the space that users and settings need in the control group.
+    fn check_room(&self, is_new: bool) -> Result<(), Refusal> {
+        let store = &self.context.store;
+        let (records, limit) = (
+            store.local_control().0,
+            store.quota_bytes(CONTROL_GROUP) / 2,
+        );
+        let message = if is_new && records.usage_of(Article::KIND).records >= ARTICLES_MAX {
+            format!("there are {ARTICLES_MAX} articles, which is the limit; delete some")
+        } else if records.usage_of(Text::KIND).bytes >= limit {
+            format!(
+                "articles have reached their quota of {limit} bytes; delete some or raise \
+                 records.control_quota_mib"
+            )
+        } else {
+            return Ok(());
+        };
+        Err(refusal(ErrorReason::RecordQuotaExceeded, message))
+    }
+
+    /// Waits briefly until the local replica is current, so that a caller reads their own change.
+    pub(crate) async fn catch_up(&self) {
+        let store = &self.context.store;
+        let wait = async {
+            let mut revisions = store.replica(CONTROL_GROUP)?.revisions();
+            let any = Query::Get(Key::new(Publication::KIND, &Publication {}.id()));
+            let current = store.query(CONTROL_GROUP, any, None).await.ok()?.revision;
+            revisions.wait_for(|it| *it >= current).await.ok().map(drop)
+        };
+        tokio::time::timeout(CATCH_UP_WAIT, wait).await.ok();
+    }
+
+    fn summary_of(&self, edit: &Edit) -> Result<v1::Article, Refusal> {
+        let is_public = edit.published.as_ref().is_some_and(|it| !it.is_internal);
+        let records = self.context.store.local_control();
+        self.summary(&records, &edit.article, is_public.then(|| self.origin()))
+    }
+}
+
+/// Adds the writes that turn `before` into `after`.
+fn writes_between(before: &Edit, after: &Edit, writes: &mut Transaction) {
+    let id = &after.article.id;
+    writes.put(&after.article);
+    if before.draft != after.draft {
+        match &after.draft {
+            Some(draft) => writes.put(draft),
+            None => writes.delete::<Text>(&text_id(id, DRAFT)),
+        };
+    }
+    if before.published != after.published {
+        writes.put(&Publication {});
+        if let Some(published) = &after.published {
+            writes.put(published);
+        }
+    }
+    let versions = before.article.versions.iter();
+    for dropped in versions.filter(|it| !after.article.versions.contains(it)) {
+        writes.delete::<Text>(&text_id(id, dropped.number));
+    }
+}
+
+fn announce(kind: Option<&str>, article: &Article, caller: &str, writes: &mut Transaction) {
+    let Some(kind) = kind else { return };
+    let mut data = vec![("language".into(), model::split_id(&article.id).1.into())];
+    if kind == "article.published" {
+        data.push(("version".into(), article.published_version.to_string()));
+        data.push(("internal".into(), article.is_internal.to_string()));
+    }
+    writes.event(Event {
+        kind: kind.to_owned(),
+        subject: article.id.clone(),
+        principal: caller.to_owned(),
+        data,
+    });
+}

@@ -1,0 +1,172 @@
+//! Keeps the queries that found no answer, so that authors know what to write.
+//!
+//! A query is stored in a cell of its account, without the customer's ID and without the words that
+//! look like an address or a number. Each cell has a fixed number of slots, in which a new query
+//! replaces an older one with the same hash.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use proto_api::v1::{Principal, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::no_routing_config;
+use requests::methods::Handlers;
+use requests::{limits, normalize};
+use service_kit::{CONTROL_GROUP, Entity, Order, Scan, Transaction, group_name, principal};
+use tokio::time::timeout;
+use types::ids::AccountId;
+
+use crate::search::Scope;
+use crate::stored::FailedSearch;
+use crate::{Service, language, v1};
+
+/// At about 300 bytes each, the slots of a cell take 5 MB.
+const SLOTS: u64 = 16_384;
+const RETENTION_MS: u64 = 30 * 86_400_000;
+const QUERY_CHARS_MAX: usize = 200;
+const LISTED_MAX: usize = 500;
+/// How long a search waits for its failure to be stored.
+const WRITE_WAIT: Duration = Duration::from_millis(400);
+
+impl Entity for FailedSearch {
+    const KIND: &'static str = "failed_search";
+
+    fn id(&self) -> String {
+        self.slot.to_string()
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        self.last_wall_ms + RETENTION_MS
+    }
+}
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
+    handlers.add::<v1::ListFailedSearchesRequest>(|it, _, call| Box::pin(it.list_failed(call)));
+}
+
+/// Returns a query in lowercase, without the words that contain `@` or more than two digits.
+fn masked(query: &str) -> String {
+    let folded: String = unicode_text::fold(query.chars().take(2 * QUERY_CHARS_MAX)).collect();
+    let line = normalize::metadata(&folded);
+    let characters = Vec::from_iter(line.chars());
+    let mut masked = String::new();
+    for run in characters.chunk_by(|a, b| a.is_ascii_graphic() && b.is_ascii_graphic()) {
+        match run.contains(&'@') || run.iter().filter(|it| it.is_ascii_digit()).count() > 2 {
+            true => masked.push('…'),
+            false => masked.extend(run),
+        }
+    }
+    let masked = masked.trim_end_matches(['?', '!', '.', '。', ' ']);
+    masked.chars().take(QUERY_CHARS_MAX).collect()
+}
+
+impl Service {
+    /// Stores a failed search if that is quickly possible.
+    pub(crate) async fn record_failure(&self, scope: Scope<'_>, query: &str, tag: &str) {
+        let account = match scope {
+            Scope::Unknown => return,
+            Scope::Unrestricted => "",
+            Scope::Account(account) => account,
+        };
+        let query = masked(query);
+        if !query.contains(char::is_alphabetic) || !self.budgets.failed_searches.take() {
+            return;
+        }
+        let hash = xxhash_rust::xxh3::xxh3_64(format!("{account}\0{query}").as_bytes());
+        let failed = FailedSearch {
+            slot: (hash % SLOTS) as u32,
+            account: account.to_owned(),
+            query,
+            language: language::normalize(tag).unwrap_or_default(),
+            count: 1,
+            last_wall_ms: self.now_ms(),
+        };
+        let stored = timeout(WRITE_WAIT, self.store_failure(failed)).await;
+        if !matches!(stored, Ok(Ok(()))) {
+            tracing::debug!("a failed search was not stored");
+        }
+    }
+
+    async fn store_failure(&self, mut failed: FailedSearch) -> Result<(), Refusal> {
+        let (store, cluster) = (&self.context.store, &self.context.cluster);
+        let is_local = |cell: &u32| *cell != CONTROL_GROUP && store.replica(*cell).is_some();
+        let cell = match failed.account.is_empty() {
+            true => (store.groups().into_iter().find(is_local))
+                .or(cluster.first_cell())
+                .ok_or_else(no_routing_config)?,
+            // The query stands in for the customer, so that its repeats reach one cell.
+            false => cluster.cell_for_customer(&failed.account, &failed.id())?,
+        };
+        let earlier = store.get::<FailedSearch>(cell, &failed.id()).await?;
+        let is_same = |it: &FailedSearch| it.query == failed.query && it.account == failed.account;
+        if let Some(earlier) = earlier.map(|it| it.value).filter(is_same) {
+            failed.count = earlier.count.saturating_add(1);
+        }
+        // The count is approximate, so concurrent writes need no precondition.
+        let mut writes = Transaction::default();
+        writes.put(&failed);
+        store.commit(cell, writes).await.map(drop)
+    }
+
+    async fn list_failed(
+        &self,
+        call: &ForwardCall,
+    ) -> Result<v1::ListFailedSearchesResponse, Refusal> {
+        let caller = principal(call)?;
+        let mut cells = self.context.store.groups();
+        cells.retain(|group| *group != CONTROL_GROUP);
+        let read = |cell: &u32| timeout(limits::CELLS_WAIT, self.failures_in(*cell, caller));
+        let results = join_all(cells.iter().map(read)).await;
+        let mut response = v1::ListFailedSearchesResponse::default();
+        let mut merged: BTreeMap<String, v1::FailedSearch> = BTreeMap::new();
+        for (cell, result) in cells.into_iter().zip(results) {
+            let Ok(Ok(found)) = result else {
+                response.missing_cells.push(group_name(cell));
+                continue;
+            };
+            for failed in found {
+                let total = merged.entry(failed.query.clone()).or_default();
+                total.count = total.count.saturating_add(failed.count);
+                if failed.last_wall_ms >= total.last_wall_ms {
+                    (total.query, total.language) = (failed.query, failed.language);
+                    total.last_wall_ms = failed.last_wall_ms;
+                }
+            }
+        }
+        response.searches = merged.into_values().collect();
+        (response.searches).sort_by_key(|it| Reverse((it.count, it.last_wall_ms)));
+        response.searches.truncate(LISTED_MAX);
+        Ok(response)
+    }
+
+    async fn failures_in(
+        &self,
+        cell: u32,
+        caller: &Principal,
+    ) -> Result<Vec<FailedSearch>, Refusal> {
+        let config = self.context.cluster.routing_config();
+        let is_visible = |failed: &FailedSearch| {
+            let id = AccountId::new(&failed.account).ok();
+            let account =
+                (config.as_ref().zip(id)).and_then(|(it, id)| it.channel_accounts.get(&id));
+            let allows = |limit: &[String], name: Option<&str>| {
+                limit.is_empty() || limit.iter().any(|it| Some(it.as_str()) == name)
+            };
+            allows(&caller.sites, account.map(|it| it.site.as_str()))
+                && allows(&caller.queues, account.map(|it| it.queue.as_str()))
+        };
+        let mut scan = Scan::prefix(FailedSearch::KIND, Order::Id, "");
+        let mut found = Vec::new();
+        loop {
+            let page = self.context.store.scan(cell, scan.clone()).await?;
+            found.extend(page.items.into_iter().map(|it| it.value).filter(is_visible));
+            if page.next_cursor.is_empty() {
+                return Ok(found);
+            }
+            scan.cursor = page.next_cursor;
+        }
+    }
+}

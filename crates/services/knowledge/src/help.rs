@@ -1,0 +1,206 @@
+//! The routes of the public help center, which is rendered on the server and has no scripts.
+//!
+//! | Path | Content |
+//! | --- | --- |
+//! | `/help`, `/help/LANGUAGE` | the categories, one `?category=`, or the results for `?q=` |
+//! | `/help/LANGUAGE/SLUG` | an article; `POST` with `?helpful=yes` or `no` votes on it |
+//! | `/help/images/ID` | an image |
+
+mod html;
+mod pages;
+mod texts;
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode, header};
+use axum::response::{Html, IntoResponse, Redirect, Response};
+use axum::routing::get;
+use listener::RemoteAddress;
+use proto_api::v1::{ErrorReason, Refusal};
+use requests::errors::{exhausted, not_found};
+use tokio::time::timeout;
+
+use self::pages::Page;
+use crate::model::{self, split_id};
+use crate::{Service, budget, language, read, search, v1, votes};
+
+const POLICY: &str = "default-src 'none'; style-src 'self'; img-src 'self'; form-action 'self'; \
+    base-uri 'none'; frame-ancestors 'none'";
+/// How long a request may take, including its wait for a turn.
+const REQUEST_WAIT: Duration = Duration::from_secs(10);
+/// Maximum number of tags that are read from `Accept-Language`.
+const PREFERENCES_MAX: usize = 8;
+
+pub(crate) fn router(service: Arc<Service>) -> Router {
+    Router::new()
+        .route("/help", get(serve))
+        .route("/help/", get(serve))
+        .route("/help/{*rest}", get(serve).post(serve))
+        .with_state(service)
+}
+
+async fn serve(State(service): State<Arc<Service>>, request: Request) -> Response {
+    let (request, _) = request.into_parts();
+    let respond = async {
+        let _turn = service.budgets.reads.acquire().await;
+        service.respond(&request).await
+    };
+    let busy = |_| Err(exhausted("help center requests", budget::READS_MAX));
+    let response = timeout(REQUEST_WAIT, respond).await.unwrap_or_else(busy);
+    let mut response = response.unwrap_or_else(|refused| failure(&request, &refused));
+    for (name, value) in [
+        (header::CONTENT_SECURITY_POLICY, POLICY),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (header::REFERRER_POLICY, "same-origin"),
+        (header::CACHE_CONTROL, "no-cache"),
+    ] {
+        let value = header::HeaderValue::from_static(value);
+        response.headers_mut().entry(name).or_insert(value);
+    }
+    response
+}
+
+fn failure(request: &Parts, refused: &Refusal) -> Response {
+    let status = match refused.reason() {
+        ErrorReason::NotFound | ErrorReason::FieldInvalid => StatusCode::NOT_FOUND,
+        ErrorReason::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
+        _ => StatusCode::SERVICE_UNAVAILABLE,
+    };
+    let wanted = preferences(request);
+    let page = Page::new(wanted.first().map_or("en", String::as_str), Vec::new());
+    (status, Html(page.failure(status == StatusCode::NOT_FOUND))).into_response()
+}
+
+/// Returns the segments of the path after `/help`.
+fn segments(request: &Parts) -> Vec<&str> {
+    let segments = request.uri.path().split('/');
+    segments.filter(|it| !it.is_empty()).skip(1).collect()
+}
+
+fn parameter(request: &Parts, name: &str) -> Option<String> {
+    let mut pairs = url::form_urlencoded::parse(request.uri.query()?.as_bytes());
+    pairs.find(|it| it.0 == name).map(|it| it.1.into_owned())
+}
+
+/// Returns the language in the path, followed by those of the browser.
+fn preferences(request: &Parts) -> Vec<String> {
+    let accepted = request.headers.get(header::ACCEPT_LANGUAGE);
+    let accepted = accepted.and_then(|it| it.to_str().ok()).unwrap_or_default();
+    let accepted = accepted.split(',').filter_map(|it| it.split(';').next());
+    let tags = segments(request).into_iter().take(1).chain(accepted);
+    let tags = tags.filter_map(|tag| language::normalize(tag.trim()));
+    tags.take(PREFERENCES_MAX).collect()
+}
+
+impl Service {
+    async fn respond(&self, request: &Parts) -> Result<Response, Refusal> {
+        let cached = |content_type: String| {
+            let caching = (header::CACHE_CONTROL, "private, max-age=600".to_owned());
+            [(header::CONTENT_TYPE, content_type), caching]
+        };
+        let missing = || not_found("page", "");
+        match (request.method == Method::POST, &segments(request)[..]) {
+            (false, ["style.css"]) => {
+                let headers = cached("text/css; charset=utf-8".to_owned());
+                Ok((headers, include_str!("help/style.css")).into_response())
+            }
+            (false, ["images", id]) => {
+                self.check_image_access(id, &parameter(request, "signature").unwrap_or_default())?;
+                let (content_type, bytes) = self.image(id).await?;
+                Ok((cached(content_type), bytes).into_response())
+            }
+            (false, []) => self.overview(request).await,
+            (false, [tag]) if language::normalize(tag).is_some() => self.overview(request).await,
+            (false, [tag, slug]) => self.article(request, &format!("{slug}.{tag}")).await,
+            (true, [tag, slug]) => {
+                let is_helpful = match parameter(request, "helpful").as_deref() {
+                    Some("yes") => true,
+                    Some("no") => false,
+                    _ => return Err(missing()),
+                };
+                let (id, voter) = (format!("{slug}.{tag}"), self.client_address(request));
+                let voter = voter.map(votes::network).unwrap_or_default();
+                self.vote(&id, &voter, is_helpful).await?;
+                Ok(Redirect::to(&format!("{}?voted#vote", model::path(&id))).into_response())
+            }
+            _ => Err(missing()),
+        }
+    }
+
+    /// Returns the rightmost address in `X-Forwarded-For` that a trusted proxy has reported.
+    fn client_address(&self, request: &Parts) -> Option<IpAddr> {
+        let trusted = self.context.config.borrow().proxy.trusted_networks();
+        let lines = request.headers.get_all("x-forwarded-for").iter().rev();
+        let hops = lines.flat_map(|line| line.to_str().unwrap_or_default().rsplit(','));
+        let with_port = |hop: &str| hop.parse().ok().map(|it: SocketAddr| it.ip());
+        let hops = (hops.map(str::trim)).map_while(|hop| hop.parse().ok().or(with_port(hop)));
+        let mut address = request.extensions.get::<RemoteAddress>()?.0.ip();
+        for hop in hops {
+            if !trusted
+                .iter()
+                .any(|it| it.contains(&address.to_canonical()))
+            {
+                break;
+            }
+            address = hop;
+        }
+        Some(address)
+    }
+
+    async fn overview(&self, request: &Parts) -> Result<Response, Refusal> {
+        let all = self.public_entries().await?;
+        let available = BTreeSet::from_iter(all.iter().map(|it| split_id(&it.id).1));
+        let (available, wanted) = (Vec::from_iter(available), preferences(request));
+        let fallback = wanted.first().map_or("en", String::as_str);
+        let tag = language::choose(&wanted, &available).unwrap_or(fallback);
+        let versions = (available.iter()).map(|it| (it.to_string(), format!("/help/{it}")));
+        let page = Page::new(tag, versions.collect());
+        if let Some(query) = parameter(request, "q").filter(|it| !unicode_text::is_blank(it)) {
+            let search = v1::SearchHelpRequest {
+                query,
+                language: tag.to_owned(),
+                limit: search::RESULTS.max as u32,
+                submitted: true,
+                account: String::new(),
+            };
+            let found = self
+                .search_box(&search, search::Scope::Unrestricted)
+                .await?;
+            return Ok(Html(page.results(&search.query, &found)).into_response());
+        }
+        let mut entries = all.clone();
+        entries.retain(|it| split_id(&it.id).1 == tag);
+        let category = parameter(request, "category");
+        let number = parameter(request, "page").and_then(|it| it.parse().ok());
+        let render = move || {
+            entries.sort_by(|a, b| a.title.cmp(&b.title));
+            let Some(category) = category else {
+                return Ok(page.home(&entries));
+            };
+            entries.retain(|it| it.category == category);
+            let listed = page.category(&category, &entries, number.unwrap_or(1));
+            listed.ok_or_else(|| not_found("category", ""))
+        };
+        Ok(Html(self.context.env.compute.run(render).await?).into_response())
+    }
+
+    async fn article(&self, request: &Parts, id: &str) -> Result<Response, Refusal> {
+        let records = self.context.store.local_control();
+        let text = read::public(&records, id)?;
+        let mut ids = read::translations(&records, id)?;
+        ids.retain(|other| read::public(&records, other).is_ok());
+        ids.push(id.to_owned());
+        ids.sort();
+        let versions = (ids.iter()).map(|id| (split_id(id).1.to_owned(), model::path(id)));
+        let page = Page::new(split_id(id).1, versions.collect());
+        let has_voted = parameter(request, "voted").is_some();
+        let markup = self.render(&text).await;
+        Ok(Html(page.article(&text, &markup, has_voted)).into_response())
+    }
+}

@@ -1,0 +1,184 @@
+//! Lays out the pages of the help center. Every value from an author or a reader is escaped here.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::html::{self, escape};
+use super::texts::{self, Texts};
+use crate::catalog::Entry;
+use crate::model::{self, split_id};
+use crate::stored::Text;
+use crate::v1::Markup;
+
+/// The number of articles that the home page shows of each category.
+const PREVIEW: usize = 6;
+const CATEGORIES_MAX: usize = 200;
+const PAGE_SIZE: usize = 50;
+
+/// What all pages have in common.
+pub(super) struct Page {
+    /// A valid language tag, which needs no escaping.
+    language: String,
+    texts: &'static Texts,
+    /// The tag and the path of this page in each language.
+    versions: Vec<(String, String)>,
+}
+
+impl Page {
+    pub(super) fn new(language: &str, versions: Vec<(String, String)>) -> Self {
+        Self {
+            language: language.to_owned(),
+            texts: texts::of(language),
+            versions,
+        }
+    }
+
+    pub(super) fn home(&self, entries: &[Arc<Entry>]) -> String {
+        let mut categories: BTreeMap<&str, Vec<&Entry>> = BTreeMap::new();
+        for entry in entries {
+            categories.entry(&entry.category).or_default().push(entry);
+        }
+        let mut cards = String::new();
+        for (category, entries) in categories.iter().take(CATEGORIES_MAX) {
+            let item = |entry: &&Entry| format!("<li>{}</li>", link(entry));
+            let mut items: String = entries.iter().take(PREVIEW).map(item).collect();
+            if entries.len() > PREVIEW {
+                let (path, all, count) = (self.path_of(category), self.texts.all, entries.len());
+                items += &format!(r#"<li><a class="link" href="{path}">{all} ({count})</a></li>"#);
+            }
+            let heading = self.category_link(category);
+            cards +=
+                &format!(r#"<section class="card"><h2>{heading}</h2><ul>{items}</ul></section>"#);
+        }
+        let content = match cards.is_empty() {
+            true => format!(r#"<p class="card empty">{}</p>"#, self.texts.no_articles),
+            false => format!(r#"<div class="topics">{cards}</div>"#),
+        };
+        let heading = format!("<h1>{}</h1>", self.texts.greeting);
+        self.frame(self.texts.greeting, (&heading, ""), &content)
+    }
+
+    /// Returns a page of a category's articles, counted from 1, or `None` if there is no such page.
+    pub(super) fn category(&self, name: &str, all: &[Arc<Entry>], number: usize) -> Option<String> {
+        let mut content = list(all.chunks(PAGE_SIZE).nth(number.checked_sub(1)?)?);
+        if number * PAGE_SIZE < all.len() {
+            let (path, next, more) = (self.path_of(name), number + 1, self.texts.more);
+            content +=
+                &format!(r#"<p><a class="btn" href="{path}&amp;page={next}">{more}</a></p>"#);
+        }
+        Some(self.listing(self.name_of(name), "", &content))
+    }
+
+    pub(super) fn results(&self, query: &str, entries: &[Arc<Entry>]) -> String {
+        let content = match entries.is_empty() {
+            true => format!(r#"<p class="card empty">{}</p>"#, self.texts.no_results),
+            false => list(entries),
+        };
+        self.listing(self.texts.results, query, &content)
+    }
+
+    pub(super) fn failure(&self, is_missing: bool) -> String {
+        let title = match is_missing {
+            true => self.texts.not_found,
+            false => self.texts.unavailable,
+        };
+        self.listing(title, "", "")
+    }
+
+    pub(super) fn article(&self, text: &Text, markup: &[Markup], has_voted: bool) -> String {
+        let (texts, path) = (self.texts, model::path(&text.article_id));
+        let vote = |answer, label| {
+            format!(r#"<button class="btn" formaction="{path}?helpful={answer}">{label}</button>"#)
+        };
+        let (yes, no) = (vote("yes", texts.yes), vote("no", texts.no));
+        let feedback = match has_voted {
+            true => format!(r#"<p role="status">{}</p>"#, texts.thanks),
+            false => format!(
+                r#"<form method="post"><p>{}</p>{yes}{no}</form>"#,
+                texts.helpful
+            ),
+        };
+        let content = format!(
+            r#"{trail}<article class="card"><h1>{title}</h1><div class="prose">{body}</div>
+<div id="vote">{feedback}</div></article>"#,
+            trail = self.trail(&format!(" › {}", self.category_link(&text.category))),
+            title = escape(&text.title),
+            body = html::render(markup),
+        );
+        self.frame(&text.title, ("", ""), &content)
+    }
+
+    fn listing(&self, title: &str, query: &str, content: &str) -> String {
+        let content = format!("{}<h1>{}</h1>{content}", self.trail(""), escape(title));
+        self.frame(title, ("", query), &content)
+    }
+
+    fn trail(&self, rest: &str) -> String {
+        let (language, all) = (&self.language, self.texts.all);
+        format!(r#"<p class="trail"><a href="/help/{language}">{all}</a>{rest}</p>"#)
+    }
+
+    fn name_of<'a>(&self, category: &'a str) -> &'a str {
+        match category {
+            "" => self.texts.general,
+            name => name,
+        }
+    }
+
+    fn path_of(&self, category: &str) -> String {
+        let name: String = url::form_urlencoded::byte_serialize(category.as_bytes()).collect();
+        format!("/help/{}?category={name}", self.language)
+    }
+
+    fn category_link(&self, category: &str) -> String {
+        let (path, name) = (self.path_of(category), escape(self.name_of(category)));
+        format!(r#"<a href="{path}">{name}</a>"#)
+    }
+
+    /// Returns a whole document. `heading` and `content` are HTML.
+    fn frame(&self, title: &str, (heading, query): (&str, &str), content: &str) -> String {
+        let version = |(tag, path): &(String, String)| {
+            let (name, is_current) = (texts::language_name(tag), *tag == self.language);
+            format!(r#"<a href="{path}" lang="{tag}" aria-current="{is_current}">{name}</a>"#)
+        };
+        let versions = self.versions.iter().filter(|_| self.versions.len() > 1);
+        format!(
+            r#"<!doctype html>
+<html lang="{language}"><head><meta charset="utf-8">
+<meta name="viewport" content="width=device-width, initial-scale=1">
+<title>{title} · {name}</title>
+<link rel="icon" href="/assets/favicon.svg">
+<link rel="stylesheet" href="/assets/theme.css"><link rel="stylesheet" href="/help/style.css">
+</head><body><header class="masthead">
+<div class="top"><a class="name" href="/help/{language}">{name}</a>
+<nav aria-label="{languages}">{versions}</nav></div>{heading}
+<form role="search" action="/help/{language}">
+<input type="search" name="q" value="{query}" maxlength="500" aria-label="{search}"
+ placeholder="{placeholder}"><button class="btn primary">{search}</button></form>
+</header><main>{content}</main></body></html>
+"#,
+            language = self.language,
+            title = escape(title),
+            name = self.texts.name,
+            languages = self.texts.languages,
+            versions = String::from_iter(versions.map(version)),
+            query = escape(query),
+            search = self.texts.search,
+            placeholder = self.texts.placeholder,
+        )
+    }
+}
+
+fn link(entry: &Entry) -> String {
+    let (path, title) = (model::path(&entry.id), escape(&entry.title));
+    format!(r#"<a href="{path}">{title}</a>"#)
+}
+
+fn list(entries: &[Arc<Entry>]) -> String {
+    let item = |entry: &Arc<Entry>| {
+        let (tag, link, excerpt) = (split_id(&entry.id).1, link(entry), escape(&entry.excerpt));
+        format!(r#"<li lang="{tag}">{link}<p>{excerpt}</p></li>"#)
+    };
+    let items: String = entries.iter().map(item).collect();
+    format!(r#"<ul class="card results">{items}</ul>"#)
+}

@@ -1,0 +1,189 @@
+//! Stores the images of articles, decides who may see them, and deletes unused ones.
+//!
+//! Invariant: saving a text rewrites the record of each of its images, and a deletion starts by
+//! marking that record. An image is therefore never deleted while a text uses it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::try_join_all;
+use proto_api::v1::{ErrorReason, Refusal};
+use records::Record;
+use requests::errors::{RefusalExt as _, field_invalid, message_too_large, not_found, refusal};
+use requests::limits;
+use requests::methods::Handlers;
+use ring::{digest, hmac};
+use service_kit::{CONTROL_GROUP, Entity, ServiceContext, Stored, Timer, Transaction};
+
+use crate::markdown::{IMAGE_PATH, image_id};
+use crate::stored::{Article, Image, Text};
+use crate::v1::{self, Markup, MarkupKind};
+use crate::{Service, model};
+
+/// An image must fit into one request.
+const IMAGE_BYTES_MAX: usize = 1_000_000;
+const IMAGES_MAX: u64 = 20_000;
+const CHECK_INTERVAL_MS: u64 = 7 * 86_400_000;
+/// A signed path works until the end of the next period, so a browser can cache its image.
+const SIGNATURE_PERIOD_MS: u64 = 3_600_000;
+const SIGNATURE_PURPOSE: &str = "article image";
+
+impl Entity for Image {
+    const KIND: &'static str = "article_image";
+
+    fn id(&self) -> String {
+        self.id.clone()
+    }
+
+    fn due_at_ms(&self) -> u64 {
+        self.check_wall_ms
+    }
+}
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
+    handlers.add::<v1::UploadArticleImageRequest>(|it, request, _| Box::pin(it.upload(request)));
+    handlers.add::<v1::GetArticleImageRequest>(|service, request, _| {
+        Box::pin(async {
+            let (content_type, data) = service.image(&request.image_id).await?;
+            Ok(v1::GetArticleImageResponse { content_type, data })
+        })
+    });
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Returns the record of an image that is kept for another interval.
+fn renewed(context: &ServiceContext, id: &str) -> Image {
+    Image {
+        id: id.to_owned(),
+        check_wall_ms: context.env.clock.now_ms() + CHECK_INTERVAL_MS,
+        is_deleting: false,
+    }
+}
+
+/// Makes `writes` keep the images that a text uses.
+pub(crate) async fn claim(
+    context: &ServiceContext,
+    ids: &[String],
+    writes: &mut Transaction,
+) -> Result<(), Refusal> {
+    let reads = (ids.iter()).map(|id| context.store.get::<Image>(CONTROL_GROUP, id));
+    for (id, found) in ids.iter().zip(try_join_all(reads).await?) {
+        let missing = || field_invalid("content.body", format!("shows {id}, which is no image"));
+        let found = found.filter(|it| !it.value.is_deleting);
+        writes.update(&found.ok_or_else(missing)?, &renewed(context, id));
+    }
+    Ok(())
+}
+
+impl Service {
+    async fn upload(
+        &self,
+        request: &v1::UploadArticleImageRequest,
+    ) -> Result<v1::UploadArticleImageResponse, Refusal> {
+        let (context, store) = (&self.context, &self.context.store);
+        match request.data.len() {
+            0 => return Err(field_invalid("data", "is required")),
+            bytes if bytes > IMAGE_BYTES_MAX => {
+                return Err(message_too_large(bytes, IMAGE_BYTES_MAX));
+            }
+            _ => {}
+        }
+        let id = hex(digest::digest(&digest::SHA256, &request.data).as_ref());
+        let found = store.get::<Image>(CONTROL_GROUP, &id).await?;
+        if found.is_none() && store.local_control().0.usage_of(Image::KIND).records >= IMAGES_MAX {
+            let message = format!("there are {IMAGES_MAX} images, which is the limit");
+            return Err(refusal(ErrorReason::RecordQuotaExceeded, message));
+        }
+        // The record comes first, so that no file is left without the timer that deletes it.
+        let mut writes = Transaction::default();
+        writes.create_or_update(found.as_ref(), &renewed(context, &id));
+        let is_deleting = found.is_some_and(|it| it.value.is_deleting);
+        if is_deleting || store.commit(CONTROL_GROUP, writes).await?.is_none() {
+            let message = "the same image is being changed; retry after a short delay";
+            return Err(refusal(ErrorReason::Conflict, message).retry(limits::RETRY_BUSY_MS));
+        }
+        let files = context.links.kept_files.get()?;
+        files.put_image("image", request.data.clone()).await?;
+        Ok(v1::UploadArticleImageResponse {
+            path: format!("{IMAGE_PATH}{id}"),
+            image_id: id,
+        })
+    }
+
+    /// Returns an image's media type and bytes.
+    pub(crate) async fn image(&self, id: &str) -> Result<(String, Bytes), Refusal> {
+        if !model::is_image_id(id) {
+            return Err(field_invalid("image_id", "must be 64 hexadecimal digits"));
+        }
+        let (file, bytes) = self.context.links.kept_files.get()?.get_image(id).await?;
+        Ok((file.content_type, bytes))
+    }
+
+    /// Adds a signature to each image's path, which lets a browser load an image that is not public.
+    pub(crate) fn sign_images(&self, nodes: &mut [Markup]) {
+        for node in nodes {
+            if let Some(id) = image_id(&node.url).filter(|_| node.kind() == MarkupKind::Image) {
+                let signed = format!("{id}/{}", self.now_ms() / SIGNATURE_PERIOD_MS);
+                let tag = hmac::sign(&self.key(SIGNATURE_PURPOSE), signed.as_bytes());
+                node.url = format!("{}?signature={}", node.url, hex(tag.as_ref()));
+            }
+            self.sign_images(&mut node.children);
+        }
+    }
+
+    /// Checks that a published public article shows an image, or that the signature is valid.
+    pub(crate) fn check_image_access(&self, id: &str, signature: &str) -> Result<(), Refusal> {
+        let byte = |pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok();
+        let tag: Option<Vec<u8>> = signature.as_bytes().chunks(2).map(byte).collect();
+        let (key, tag) = (self.key(SIGNATURE_PURPOSE), tag.unwrap_or_default());
+        let now = self.now_ms() / SIGNATURE_PERIOD_MS;
+        // The node that signed may have a clock that is ahead.
+        let mut periods = now.saturating_sub(1)..=now + 1;
+        if periods.any(|it| hmac::verify(&key, format!("{id}/{it}").as_bytes(), &tag).is_ok()) {
+            return Ok(());
+        }
+        let records = self.context.store.local_control();
+        for record in records.0.find(Text::KIND, id) {
+            let text = Stored::<Text>::decode(record)?.value;
+            let article = records.get::<Article>(&text.article_id)?;
+            let is_current = article.is_some_and(|it| it.value.published_version == text.version);
+            if is_current && text.version != model::DRAFT && !text.is_internal {
+                return Ok(());
+            }
+        }
+        Err(not_found(Image::KIND, id))
+    }
+}
+
+/// Deletes the images that no text uses.
+pub(crate) struct Sweeper(pub(crate) ServiceContext);
+
+#[async_trait::async_trait]
+impl Timer for Sweeper {
+    fn kind(&self) -> &'static str {
+        Image::KIND
+    }
+
+    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
+        let (context, due) = (&self.0, Stored::<Image>::decode(due)?);
+        let (id, mut writes) = (&due.value.id, Transaction::default());
+        if due.value.is_deleting {
+            context.links.kept_files.get()?.delete_image(id).await?;
+            writes.require_unchanged(&due).delete::<Image>(id);
+        } else if context.store.find::<Text>(group, id).await?.is_some() {
+            writes.update(&due, &renewed(context, id));
+        } else {
+            // The record stays due, so the timer fires again.
+            let marked = Image {
+                is_deleting: true,
+                ..due.value.clone()
+            };
+            writes.update(&due, &marked);
+        }
+        writes.use_reserve();
+        context.store.commit(group, writes).await.map(drop)
+    }
+}

@@ -1,0 +1,72 @@
+//! Normalizes language tags, and compares an article's language with a reader's.
+
+const TAG_BYTES_MAX: usize = 35;
+
+/// Returns a tag in its conventional case, such as `zh-Hans` or `en-GB`, or `None` if it is not one.
+pub(crate) fn normalize(tag: &str) -> Option<String> {
+    let mut parts = Vec::new();
+    for part in tag.split(['-', '_']) {
+        let is_alphabetic = part.bytes().all(|byte| byte.is_ascii_alphabetic());
+        let is_alphanumeric = part.bytes().all(|byte| byte.is_ascii_alphanumeric());
+        let lower = part.to_ascii_lowercase();
+        parts.push(match (parts.is_empty(), part.len()) {
+            (true, 2..=3) if is_alphabetic => lower,
+            (false, 2) if is_alphabetic => part.to_ascii_uppercase(),
+            (false, 4) if is_alphabetic => part[..1].to_ascii_uppercase() + &lower[1..],
+            (false, 3..=8) if is_alphanumeric => lower,
+            _ => return None,
+        });
+    }
+    (tag.len() <= TAG_BYTES_MAX).then(|| parts.join("-"))
+}
+
+/// Returns the language without its script and region.
+pub(crate) fn primary(tag: &str) -> &str {
+    tag.split('-').next().unwrap_or_default()
+}
+
+/// Returns true if a normalized tag implies Traditional Chinese characters.
+pub(crate) fn is_traditional(tag: &str) -> bool {
+    matches!(tag.split('-').nth(1), Some("Hant" | "TW" | "HK" | "MO"))
+}
+
+/// Rates how well two normalized tags agree, from 0 for different languages to 3 for equal tags.
+pub(crate) fn fit(one: &str, other: &str) -> u8 {
+    match primary(one) == primary(other) {
+        true => 1 + u8::from(is_traditional(one) == is_traditional(other)) + u8::from(one == other),
+        false => 0,
+    }
+}
+
+/// Returns the available language that suits a reader best. `wanted` is in order of preference.
+/// Without any agreement, that is English, or else the first one.
+pub(crate) fn choose<'a>(wanted: &[String], available: &[&'a str]) -> Option<&'a str> {
+    let best = |tag: &str| {
+        let fitting = available.iter().rev().filter(|it| fit(it, tag) > 0);
+        fitting.max_by_key(|it| fit(it, tag))
+    };
+    let mut wanted = wanted.iter().map(String::as_str).chain(["en"]);
+    wanted.find_map(best).or(available.first()).copied()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reader_gets_the_closest_language() {
+        let available = ["de", "en", "zh-Hans", "zh-Hant"];
+        for (wanted, expected) in [
+            ("ZH_tw", "zh-Hant"),
+            ("zh", "zh-Hans"),
+            ("de-AT", "de"),
+            ("fr", "en"),
+        ] {
+            let wanted = [normalize(wanted).unwrap()];
+            assert_eq!(choose(&wanted, &available), Some(expected));
+        }
+        for invalid in ["", "e", "en-", "en.x", "en-好a", "images"] {
+            assert_eq!(normalize(invalid), None, "{invalid}");
+        }
+    }
+}

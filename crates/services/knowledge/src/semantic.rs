@@ -1,0 +1,174 @@
+//! Optional semantic search: compares the embedding of a question with one for each article.
+//!
+//! Each node computes the articles' embeddings in the background after a search, and keeps them in
+//! memory. Until it has all of them, and whenever the endpoint fails, search uses keywords alone.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto_api::v1::Refusal;
+use requests::errors::internal;
+use service_kit::{Models, Snapshot};
+use tokio::time::{sleep, timeout};
+
+use crate::catalog::Entry;
+use crate::ranking::{dot, logistic};
+use crate::search::{Indexed, Scope};
+use crate::{Service, read};
+
+/// The weight of a lift, relative to the score from keywords.
+pub(crate) const WEIGHT: f32 = 1.5;
+/// The lift from which an article is a result without sharing a word with the question.
+pub(crate) const LIFT_MIN: f32 = 0.3;
+/// An article's embedding is the mean of this many texts, at most.
+const TEXTS_PER_ARTICLE: usize = 16;
+/// The endpoint accepts 64 texts in one call.
+const ARTICLES_PER_CALL: usize = 4;
+const QUESTION_WAIT: Duration = Duration::from_millis(600);
+const ARTICLES_WAIT: Duration = Duration::from_secs(30);
+/// The pause after a failure, before a search can start another attempt.
+const FAILURE_PAUSE: Duration = Duration::from_secs(10);
+
+/// A vector of unit length.
+#[derive(Clone)]
+pub(crate) struct Embedding {
+    model: Arc<str>,
+    vector: Arc<[f32]>,
+}
+
+/// Returns the positions of the articles that are closer to a question than the average one, closest
+/// first. An article's lift is 0 at the average cosine and 1 at a cosine of 1, which makes models
+/// with different baselines comparable.
+pub(crate) fn lifts(
+    question: &Embedding,
+    entries: &[Arc<Entry>],
+    is_visible: impl Fn(&Entry) -> bool,
+) -> Vec<(usize, f32)> {
+    let cosine = |(at, entry): (usize, &Arc<Entry>)| {
+        let own = entry.embedding.lock().clone()?;
+        let is_comparable =
+            own.model == question.model && own.vector.len() == question.vector.len();
+        (is_comparable && is_visible(entry)).then(|| (at, dot(&own.vector, &question.vector)))
+    };
+    let mut found = Vec::from_iter(entries.iter().enumerate().filter_map(cosine));
+    let mean = found.iter().map(|it| it.1).sum::<f32>() / found.len().max(1) as f32;
+    for (_, value) in &mut found {
+        *value = (*value - mean) / (1.0 - mean).max(0.01);
+    }
+    found.retain(|it| it.1 > 0.0);
+    found.sort_by(|a, b| b.1.total_cmp(&a.1));
+    found
+}
+
+/// Estimates the probability of being the answer from the embeddings alone. Models differ, so it is
+/// high only for an article that is both close and far ahead of its best rival.
+pub(crate) fn confidence(lift: f32, rival_lift: f32) -> f32 {
+    logistic(-7.0 + 8.0 * lift + 15.0 * (lift - rival_lift).min(0.25))
+}
+
+impl Service {
+    /// Returns a question's embedding, if semantic search is ready and may receive the question.
+    pub(crate) async fn embed_question(
+        &self,
+        indexed: &Arc<Indexed>,
+        scope: Scope<'_>,
+        question: String,
+    ) -> Option<Embedding> {
+        let account = match scope {
+            Scope::Unknown => return None,
+            Scope::Unrestricted => None,
+            Scope::Account(account) => Some(account),
+        };
+        let models = self.context.links.models.get().ok()?;
+        let model = models.embedding_model(None)?;
+        if indexed.embedded_by.lock().as_ref() != Some(&model) {
+            self.start_embedding(indexed.clone(), model.clone());
+            // After a change that added no text, the embeddings are still complete.
+            if indexed.catalog.entries.iter().any(|it| lacks(it, &model)) {
+                return None;
+            }
+        }
+        if indexed.catalog.entries.is_empty() || models.embedding_model(account)? != model {
+            return None;
+        }
+        let texts = [question];
+        let embedded = timeout(
+            QUESTION_WAIT * 2,
+            models.embed(account, &texts, QUESTION_WAIT),
+        );
+        let mut embedded = embedded.await.ok()?.ok()?;
+        Some(Embedding {
+            model: embedded.model.into(),
+            vector: embedded.vectors.pop()?.into(),
+        })
+    }
+
+    fn start_embedding(&self, indexed: Arc<Indexed>, model: String) {
+        let Ok(guard) = self.cache.embedding.clone().try_lock_owned() else {
+            return;
+        };
+        let context = self.context.clone();
+        let task = async move {
+            let embed = async {
+                let (models, records) =
+                    (context.links.models.get()?, context.store.local_control());
+                let mut missing = indexed.catalog.entries.clone();
+                missing.retain(|entry| lacks(entry, &model));
+                for entries in missing.chunks(ARTICLES_PER_CALL) {
+                    embed_articles(&*models, &records, entries, &model).await?;
+                }
+                Ok::<_, Refusal>(())
+            };
+            let attempt = async {
+                match embed.await {
+                    Ok(()) => *indexed.embedded_by.lock() = Some(model.clone()),
+                    Err(refused) => {
+                        let reason = refused.reason().as_str_name();
+                        tracing::warn!(reason, "cannot embed the articles; search uses keywords");
+                        sleep(FAILURE_PAUSE).await;
+                    }
+                }
+            };
+            context.stop.run_until_cancelled(attempt).await;
+            drop(guard);
+        };
+        let edge = &self.context.env.edge;
+        edge.spawn("article embeddings", task).detach();
+    }
+}
+
+fn lacks(entry: &Entry, model: &str) -> bool {
+    (entry.embedding.lock().as_ref()).is_none_or(|it| *it.model != *model)
+}
+
+async fn embed_articles(
+    models: &dyn Models,
+    records: &Snapshot,
+    entries: &[Arc<Entry>],
+    model: &str,
+) -> Result<(), Refusal> {
+    let mut groups = Vec::new();
+    for entry in entries {
+        let questions = read::published(records, &entry.id)?.map(|it| it.value.questions);
+        let own = [&entry.title, &entry.excerpt].into_iter().cloned();
+        let texts = (own.chain(questions.unwrap_or_default())).filter(|it| !it.is_empty());
+        groups.push(Vec::from_iter(texts.take(TEXTS_PER_ARTICLE)));
+    }
+    let texts = groups.concat();
+    let embedded = models.embed(None, &texts, ARTICLES_WAIT).await?;
+    if embedded.model != model || embedded.vectors.len() != texts.len() {
+        return Err(internal("the embeddings do not match the request"));
+    }
+    let mut vectors = embedded.vectors.into_iter();
+    for (entry, group) in entries.iter().zip(groups) {
+        let add = |a: Vec<f32>, b: Vec<f32>| a.iter().zip(b).map(|(a, b)| a + b).collect();
+        let sum = vectors.by_ref().take(group.len()).reduce(add);
+        let sum = sum.unwrap_or_default();
+        let length = dot(&sum, &sum).sqrt().max(f32::EPSILON);
+        *entry.embedding.lock() = Some(Embedding {
+            model: model.into(),
+            vector: sum.iter().map(|it| it / length).collect(),
+        });
+    }
+    Ok(())
+}

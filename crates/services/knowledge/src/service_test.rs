@@ -1,0 +1,542 @@
+//! Tests for `KnowledgeService` and the help center, with fake files and embeddings.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+use axum::body::{Body, to_bytes};
+use axum::http::Request;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use platform::memory;
+use proto_api::rpc::{Rpc, decode_response};
+use proto_api::v1::{Attachment, ErrorReason, Principal, Refusal, Role};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{internal, not_found};
+use service_kit::testing::{self, FixedStaff, MemoryStore};
+use service_kit::{
+    Address, ArticleQuery, ChatReply, ChatRequest, Embeddings, Entity as _, KeptFiles,
+    Knowledge as _, Models, Timer as _,
+};
+use tower::ServiceExt as _;
+
+use crate::stored::{Image, Text};
+use crate::v1::{self, ArticleAction as Action, ArticleState};
+use crate::{Service, budget, evaluate, handlers, help, images, model};
+
+const STAFF: FixedStaff = FixedStaff(&[
+    ("mia", Role::Agent),
+    ("noah", Role::Agent),
+    ("sam", Role::Supervisor),
+]);
+
+/// The other services.
+#[derive(Default)]
+struct World {
+    images: Mutex<BTreeMap<String, Bytes>>,
+    has_model: AtomicBool,
+    is_model_down: AtomicBool,
+    embedded: Mutex<Vec<String>>,
+}
+
+#[async_trait::async_trait]
+impl KeptFiles for World {
+    async fn keep(&self, _: &Address, _: &str, _: u64) -> Result<Attachment, Refusal> {
+        Err(internal("unused"))
+    }
+
+    async fn put_image(&self, _: &str, bytes: Bytes) -> Result<Attachment, Refusal> {
+        let hash = ring::digest::digest(&ring::digest::SHA256, &bytes);
+        let id = hash.as_ref().iter().map(|it| format!("{it:02x}")).collect();
+        self.images.lock().insert(id, bytes);
+        Ok(Attachment::default())
+    }
+
+    async fn get_image(&self, id: &str) -> Result<(Attachment, Bytes), Refusal> {
+        let bytes = self.images.lock().get(id).cloned();
+        Ok((Attachment::default(), bytes.ok_or(not_found("file", id))?))
+    }
+
+    async fn delete_image(&self, id: &str) -> Result<(), Refusal> {
+        self.images.lock().remove(id);
+        Ok(())
+    }
+}
+
+#[async_trait::async_trait]
+impl Models for World {
+    async fn chat(&self, _: &ChatRequest) -> Result<ChatReply, Refusal> {
+        Err(internal("unused"))
+    }
+
+    fn embedding_model(&self, account: Option<&str>) -> Option<String> {
+        (self.has_model.load(Relaxed) && account != Some("restricted")).then(|| "fake".into())
+    }
+
+    async fn embed(
+        &self,
+        _: Option<&str>,
+        texts: &[String],
+        _: Duration,
+    ) -> Result<Embeddings, Refusal> {
+        if self.is_model_down.load(Relaxed) {
+            return Err(internal("down"));
+        }
+        self.embedded.lock().extend_from_slice(texts);
+        let vector = |text: &String| match text.contains("ets") || text.contains("puppy") {
+            true => vec![1.0, 0.0],
+            false => vec![0.0, 1.0],
+        };
+        Ok(Embeddings {
+            model: "fake".into(),
+            vectors: texts.iter().map(vector).collect(),
+        })
+    }
+}
+
+struct Fixture {
+    service: Arc<Service>,
+    world: Arc<World>,
+    stores: Arc<MemoryStore>,
+}
+
+fn fixture() -> Fixture {
+    let env = memory::env(1);
+    let (context, stores) = testing::context(env, config::Config::default());
+    let world = Arc::new(World::default());
+    (context.links.kept_files).set(&(world.clone() as Arc<dyn KeptFiles>));
+    (context.links.models).set(&(world.clone() as Arc<dyn Models>));
+    Fixture {
+        service: Service::new(&context, Arc::new(STAFF)),
+        world,
+        stores,
+    }
+}
+
+fn content(title: &str, body: &str) -> v1::ArticleContent {
+    v1::ArticleContent {
+        title: title.into(),
+        body: body.into(),
+        ..Default::default()
+    }
+}
+
+impl Fixture {
+    async fn call_as<R: Rpc>(&self, caller: Principal, request: R) -> Result<R::Response, Refusal> {
+        let call = ForwardCall {
+            principal: Some(Box::new(caller)),
+            ..ForwardCall::new(&request)
+        };
+        decode_response(handlers().call(&self.service, &call).await)
+    }
+
+    async fn call<R: Rpc>(&self, user: &str, request: R) -> Result<R::Response, Refusal> {
+        self.call_as(STAFF.principal(user), request).await
+    }
+
+    /// Saves over `base`, which creates an article if its revision is 0.
+    async fn save(
+        &self,
+        (user, action): (&str, Action),
+        base: &v1::Article,
+        content: v1::ArticleContent,
+    ) -> Result<v1::Article, Refusal> {
+        let request = v1::SaveArticleRequest {
+            request_id: self.service.context.env.random.uuid(),
+            article_id: base.article_id.clone(),
+            revision: base.revision,
+            content: Some(content),
+            slug: base.slug.clone(),
+            language: base.language.clone(),
+            action: action.into(),
+            ..Default::default()
+        };
+        Ok(self.call(user, request).await?.article.unwrap())
+    }
+
+    async fn publish(&self, id: &str, content: v1::ArticleContent) -> v1::Article {
+        (self.save(("sam", Action::Publish), &new(id), content).await).unwrap()
+    }
+
+    async fn change(
+        &self,
+        user: &str,
+        base: &v1::Article,
+        action: Action,
+    ) -> Result<v1::Article, Refusal> {
+        let request = v1::ChangeArticleRequest {
+            request_id: self.service.context.env.random.uuid(),
+            article_id: base.article_id.clone(),
+            revision: base.revision,
+            action: action.into(),
+            note: "shorter".into(),
+        };
+        Ok(self.call(user, request).await?.article.unwrap())
+    }
+
+    async fn get(&self, id: &str, version: u32) -> Result<v1::GetArticleResponse, Refusal> {
+        let article_id = id.to_owned();
+        (self.call(
+            "mia",
+            v1::GetArticleRequest {
+                article_id,
+                version,
+            },
+        ))
+        .await
+    }
+
+    /// Returns the titles that the bot finds.
+    async fn ask(&self, (account, language): (&str, &str), text: &str) -> Vec<String> {
+        let query = ArticleQuery {
+            account: account.into(),
+            language: language.into(),
+            text: text.into(),
+            limit: 5,
+            record_miss: true,
+        };
+        let found = self.service.search_public(&query).await.unwrap();
+        found.into_iter().map(|it| it.title).collect()
+    }
+
+    async fn find(&self, text: &str) -> Vec<String> {
+        self.ask(("web", "en"), text).await
+    }
+
+    /// Returns the status and the body of a response from the help center.
+    async fn fetch(&self, method: &str, path: &str, host: u8) -> (u16, String) {
+        let from = listener::RemoteAddress(SocketAddr::from(([192, 0, 2, host], 1)));
+        let request = Request::builder().method(method).uri(path).extension(from);
+        let forged = self.service.context.env.random.next_u64() as u8;
+        let request = request.header("x-forwarded-for", format!("10.0.0.{forged}"));
+        let router = help::router(self.service.clone());
+        let response = router.oneshot(request.body(Body::empty()).unwrap()).await;
+        let (head, body) = response.unwrap().into_parts();
+        assert!(head.headers.contains_key("content-security-policy"));
+        let body = to_bytes(body, usize::MAX).await.unwrap();
+        (head.status.as_u16(), String::from_utf8_lossy(&body).into())
+    }
+
+    async fn page(&self, path: &str) -> (u16, String) {
+        self.fetch("GET", path, 1).await
+    }
+
+    fn count(&self, kind: &str) -> u64 {
+        let records = self.service.context.store.local_control();
+        records.0.usage_of(kind).records
+    }
+}
+
+fn new(id: &str) -> v1::Article {
+    let (slug, language) = model::split_id(id);
+    v1::Article {
+        slug: slug.into(),
+        language: language.into(),
+        ..Default::default()
+    }
+}
+
+fn reason<T: std::fmt::Debug>(result: Result<T, Refusal>) -> ErrorReason {
+    result.unwrap_err().reason()
+}
+
+#[tokio::test(start_paused = true)]
+async fn agent_contributes_and_readers_see_only_what_a_supervisor_has_published() {
+    let it = fixture();
+    let first = content("Lost bags", "Go to the desk.");
+    let direct = (it.save(("mia", Action::Publish), &new(".en"), first.clone())).await;
+    assert_eq!(reason(direct), ErrorReason::PermissionDenied);
+    let draft = (it.save(("mia", Action::Submit), &new(".en"), first).await).unwrap();
+    assert_eq!(
+        (&*draft.article_id, draft.state()),
+        ("lost-bags.en", ArticleState::InReview)
+    );
+    assert_eq!(it.find("lost bag").await, [""; 0]);
+    let returned = it.change("sam", &draft, Action::Return).await.unwrap();
+    assert_eq!(
+        (&*returned.review_note, returned.state()),
+        ("shorter", ArticleState::Draft)
+    );
+    let live = it.change("sam", &returned, Action::Publish).await.unwrap();
+    assert_eq!(live.url, "https://fra.example.com/help/en/lost-bags");
+
+    let second = content("Missing bags", "Call us.");
+    let edited = (it.save(("mia", Action::Unspecified), &live, second).await).unwrap();
+    assert_eq!(it.find("bag").await, ["Lost bags"]);
+    let foreign = it.change("noah", &edited, Action::Discard).await;
+    assert_eq!(reason(foreign), ErrorReason::PermissionDenied);
+    let live = it.change("mia", &edited, Action::Discard).await.unwrap();
+    assert_eq!(
+        (&*live.title, live.state()),
+        ("Lost bags", ArticleState::Published)
+    );
+    let withdrawn = it.change("sam", &live, Action::Unpublish).await.unwrap();
+    assert_eq!(it.find("bag").await, [""; 0]);
+    assert_eq!(
+        it.get("lost-bags.en", 0).await.unwrap().text,
+        "Go to the desk."
+    );
+    let again = it.change("sam", &withdrawn, Action::Publish).await.unwrap();
+    assert_eq!(
+        (again.published_version, it.find("bag").await.len()),
+        (2, 1)
+    );
+
+    let records = it.service.context.store.local_control().0;
+    let kinds = Vec::from_iter(records.events_after(0).map(|it| &it.event.kind[8..]));
+    assert_eq!(
+        kinds,
+        ["submitted", "published", "unpublished", "published"]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn stale_and_invalid_edits_change_nothing() {
+    let it = fixture();
+    let read = it.publish("a.en", content("A", "one")).await;
+    let step = ("mia", Action::Unspecified);
+    it.save(step, &read, content("A", "two")).await.unwrap();
+    let stale = it.save(step, &read, content("A", "three")).await;
+    assert_eq!(reason(stale), ErrorReason::Conflict);
+    assert_eq!(
+        reason(it.change("sam", &read, Action::Publish).await),
+        ErrorReason::Conflict
+    );
+    let twice = it.save(step, &new("a.EN"), content("A", "four")).await;
+    assert_eq!(reason(twice), ErrorReason::AlreadyExists);
+    let unknown_image = format!("![](/help/images/{})", "a".repeat(64));
+    for (id, title, body) in [
+        ("b.en", " ", "text"),
+        ("b.en", "B", ""),
+        ("b.en", "B", &*unknown_image),
+        ("b.en", "B", &*"*a* ".repeat(10_000)),
+        ("B/.en", "B", "text"),
+        ("b.english!", "B", "text"),
+    ] {
+        let refused = it.save(step, &new(id), content(title, body)).await;
+        assert_eq!(reason(refused), ErrorReason::FieldInvalid, "{id}");
+    }
+    assert_eq!(it.get("a.en", 0).await.unwrap().text, "two");
+    assert_eq!(it.count(Text::KIND), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn history_is_bounded_and_deleted_with_its_article() {
+    let it = fixture();
+    let mut article = new("a.en");
+    for version in 1..=12 {
+        let text = content("A", &format!("text {version}"));
+        article = (it.save(("sam", Action::Publish), &article, text).await).unwrap();
+    }
+    assert_eq!(it.get("a.en", 3).await.unwrap().text, "text 3");
+    assert_eq!(reason(it.get("a.en", 2).await), ErrorReason::NotFound);
+    assert_eq!(it.find("text").await, ["A"]);
+    let delete = v1::DeleteArticleRequest {
+        request_id: "d".into(),
+        article_id: article.article_id,
+        revision: article.revision,
+    };
+    it.call("sam", delete).await.unwrap();
+    assert_eq!((it.count(Text::KIND), it.find("text").await.len()), (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn customers_never_see_internal_articles_and_search_needs_no_quorum() {
+    let it = fixture();
+    let mut secret = content("Voucher limits", "Secret voucher rules.");
+    it.publish("terms.en", content("Voucher terms", "A year."))
+        .await;
+    let leaked = it.publish("limits.en", secret.clone()).await;
+    assert_eq!(it.find("voucher").await.len(), 2);
+    secret.internal = true;
+    (it.save(("sam", Action::Publish), &leaked, secret).await).unwrap();
+    (it.stores.groups.iter()).for_each(|group| group.set_quorum(false));
+
+    assert_eq!(it.find("secret voucher limits").await, ["Voucher terms"]);
+    assert_eq!(it.page("/help/en/limits").await.0, 404);
+    for path in ["/help", "/help/en?q=voucher", "/help/en?category="] {
+        let (status, page) = it.page(path).await;
+        assert!(status == 200 && page.contains("Voucher terms") && !page.contains("limits"));
+    }
+    let search = v1::SearchArticlesRequest {
+        query: "voucher limits".into(),
+        ..Default::default()
+    };
+    let first = it.call("mia", search).await.unwrap().hits.remove(0).article;
+    assert_eq!(
+        first.map(|it| (it.internal, it.url)),
+        Some((true, String::new()))
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn translations_are_one_result_in_the_language_of_the_question_or_the_reader() {
+    let it = fixture();
+    it.publish("bags.en", content("Lost bags", "Report them."))
+        .await;
+    it.publish("bags.zh-Hans", content("行李遗失", "请登记。"))
+        .await;
+    it.publish("bags.zh-Hant", content("行李遺失", "請登記。"))
+        .await;
+    assert_eq!(it.ask(("web", "zh-TW"), "行李遗失").await, ["行李遺失"]);
+    assert_eq!(it.ask(("web", "zh-CN"), "行李遺失").await, ["行李遗失"]);
+    assert_eq!(it.ask(("web", "zh-CN"), "lost bag").await, ["Lost bags"]);
+    let list = async |page_token| {
+        let request = v1::ListArticlesRequest {
+            page_size: 2,
+            page_token,
+            ..Default::default()
+        };
+        it.call("mia", request).await.unwrap()
+    };
+    let last = list(list(String::new()).await.next_page_token).await;
+    assert_eq!((last.articles.len(), &*last.next_page_token), (1, ""));
+}
+
+#[tokio::test(start_paused = true)]
+async fn help_center_escapes_what_authors_and_readers_write() {
+    let it = fixture();
+    let attack = "\"><script>x</script>";
+    let mut hostile = content(attack, &format!("{attack} [a](https://a.test/\"><script>)"));
+    hostile.category = attack.into();
+    it.publish("a.de", hostile).await;
+    let encoded = "%22%3E%3Cscript%3Ex%3C/script%3E";
+    for path in [
+        "",
+        "/de/a",
+        &format!("/de?q={encoded}"),
+        &format!("/de?category={encoded}"),
+    ] {
+        let (status, page) = it.page(&format!("/help{path}")).await;
+        assert!(status == 200 && page.contains("&lt;script") && !page.contains("<script"));
+        assert!(page.contains("Hilfe-Center"));
+    }
+    assert_eq!(it.page(&format!("/help/{encoded}")).await.0, 404);
+}
+
+#[tokio::test(start_paused = true)]
+async fn votes_count_once_for_each_address_and_cannot_flood_the_store() {
+    let it = fixture();
+    let article = it.publish("a.en", content("A", "text")).await;
+    let vote = async |answer, host| {
+        let path = format!("/help/en/a?helpful={answer}");
+        it.fetch("POST", &path, host).await.0
+    };
+    for answer in ["no", "yes", "yes"] {
+        assert_eq!(vote(answer, 0).await, 303);
+    }
+    for host in 1..=budget::BURST as u8 - 2 {
+        assert_eq!(vote("no", host).await, 303);
+    }
+    assert_eq!(vote("no", 200).await, 429);
+    let now = it.get("a.en", 0).await.unwrap().article.unwrap();
+    assert_eq!(
+        (now.helpful_votes, now.unhelpful_votes),
+        (1, budget::BURST - 2)
+    );
+    assert_eq!(now.revision, article.revision);
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_searches_are_masked_counted_and_limited_to_the_supervisor() {
+    let it = fixture();
+    it.publish("a.en", content("Lost bags", "Report them."))
+        .await;
+    for text in [
+        "Visa for ann@a.test?",
+        "visa  for AB1234",
+        "lost bags",
+        "12345",
+    ] {
+        it.find(text).await;
+    }
+    let list = v1::ListFailedSearchesRequest {};
+    let searches = it.call("sam", list).await.unwrap().searches;
+    assert_eq!(
+        Vec::from_iter(searches.iter().map(|it| (&*it.query, it.count))),
+        [("visa for …", 2)]
+    );
+    let limited = Principal {
+        sites: vec!["sha".into()],
+        ..STAFF.principal("sam")
+    };
+    assert_eq!(it.call_as(limited, list).await.unwrap().searches, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn images_are_public_only_with_their_article_and_unused_ones_are_deleted() {
+    let it = fixture();
+    let upload = async |data: &'static str| {
+        let request = v1::UploadArticleImageRequest { data: data.into() };
+        it.call("mia", request).await.unwrap().path
+    };
+    let (used, _) = (upload("used").await, upload("unused").await);
+    let text = content("A", &format!("![map]({used})"));
+    let draft = (it.save(("mia", Action::Submit), &new("a.en"), text).await).unwrap();
+    let signed = &it.get("a.en", 0).await.unwrap().markup[0].children[0].url;
+    assert_eq!(it.page(signed).await, (200, "used".into()));
+    assert_eq!(it.page(&format!("{used}?signature=00")).await.0, 404);
+    it.change("sam", &draft, Action::Publish).await.unwrap();
+    assert_eq!(it.page(&used).await.0, 200);
+
+    let context = &it.service.context;
+    for _ in ["mark", "delete"] {
+        let records = context.store.local_control().0;
+        for due in Vec::from_iter(records.timers(Image::KIND)) {
+            images::Sweeper(context.clone()).fire(0, due).await.unwrap();
+        }
+    }
+    assert_eq!(Vec::from_iter(it.world.images.lock().values()), ["used"]);
+    assert_eq!(it.count(Image::KIND), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn embeddings_find_synonyms_within_residency_and_keywords_remain_when_they_fail() {
+    let it = fixture();
+    it.publish("pets.en", content("Pets", "Pets fly too."))
+        .await;
+    it.publish("bags.en", content("Bags", "Two are free."))
+        .await;
+    it.publish("pets.zh-Hans", content("宠物 (pets)", "Pets"))
+        .await;
+    it.world.has_model.store(true, Relaxed);
+    assert_eq!(it.find("puppy").await, [""; 0]);
+    drop(it.service.cache.embedding.lock().await);
+    assert_eq!(it.ask(("web", "de"), "puppy").await, ["Pets"]);
+    assert_eq!(it.ask(("web", "zh"), "puppy").await, ["宠物 (pets)"]);
+
+    it.world.embedded.lock().clear();
+    assert_eq!(it.ask(("restricted", "en"), "puppy").await, [""; 0]);
+    it.publish("seats.en", content("Seats", "Pick one.")).await;
+    assert_eq!(it.find("seat").await, ["Seats"]);
+    drop(it.service.cache.embedding.lock().await);
+    assert_eq!(*it.world.embedded.lock(), ["Seats", "Pick one."]);
+    it.world.is_model_down.store(true, Relaxed);
+    assert_eq!(it.find("bag").await, ["Bags"]);
+}
+
+#[test]
+fn evaluation_counts_ranks_and_confident_answers() {
+    let pairs =
+        |rows: &[(&str, &str)]| Vec::from_iter(rows.iter().map(|it| (it.0.into(), it.1.into())));
+    let train = pairs(&[
+        ("lost", "my card is lost"),
+        ("lost", "I lost my card yesterday"),
+        ("lost", "pizza"),
+        ("fee", "what is the fee for a transfer"),
+        ("fee", "why was I charged a fee"),
+    ]);
+    let test = pairs(&[
+        ("lost", "I have lost my card"),
+        ("lost", "is there a transfer fee"),
+        ("lost", "pizza"),
+    ]);
+    let found = evaluate(&train, &test, 2).unwrap();
+    assert_eq!((found.articles, found.phrases, found.questions), (2, 4, 3));
+    assert_eq!(
+        (found.top1, found.answered, found.answered_correct),
+        (1, 2, 1)
+    );
+}

@@ -1,0 +1,115 @@
+//! Counts whether articles helped.
+//!
+//! A repeated vote writes nothing, and each node has a budget for the others, so anonymous callers
+//! cannot flood the control group.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use proto_api::v1::Refusal;
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{exhausted, not_found};
+use requests::methods::Handlers;
+use ring::hmac;
+use service_kit::{CONTROL_GROUP, Entity, Transaction, principal};
+
+use crate::stored::{Article, Votes};
+use crate::{Service, budget, read, v1};
+
+/// How many of an article's latest voters are recognized.
+const RECENT_MAX: usize = 250;
+const ATTEMPTS_MAX: usize = 4;
+
+impl Entity for Votes {
+    const KIND: &'static str = "article_votes";
+
+    fn id(&self) -> String {
+        self.article_id.clone()
+    }
+}
+
+impl Votes {
+    /// Counts a vote in place of the voter's earlier one. Its lowest bit is set if it is positive.
+    fn count(&mut self, vote: u32) {
+        if let Some(at) = self.recent.iter().position(|it| it >> 1 == vote >> 1) {
+            let earlier = self.recent.remove(at);
+            *self.total(earlier) = self.total(earlier).saturating_sub(1);
+        }
+        *self.total(vote) = self.total(vote).saturating_add(1);
+        self.recent.push(vote);
+        if self.recent.len() > RECENT_MAX {
+            self.recent.remove(0);
+        }
+    }
+
+    fn total(&mut self, vote: u32) -> &mut u32 {
+        match vote & 1 {
+            1 => &mut self.helpful,
+            _ => &mut self.unhelpful,
+        }
+    }
+}
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
+    handlers.add::<v1::VoteArticleRequest>(|service, request, call| {
+        Box::pin(async {
+            let voter = voter(call)?;
+            (service.vote(&request.article_id, &voter, request.helpful)).await?;
+            Ok(v1::VoteArticleResponse {})
+        })
+    });
+}
+
+/// Identifies a customer. An anonymous visitor can get any number of tokens, so their address counts.
+fn voter(call: &ForwardCall) -> Result<String, Refusal> {
+    let caller = principal(call)?;
+    Ok(match call.client_address.parse() {
+        Ok(address) if !caller.verified => network(address),
+        _ => format!("{}\0{}", caller.account, caller.name),
+    })
+}
+
+/// Identifies a voter by their address. A host with IPv6 usually controls a whole /64.
+pub(crate) fn network(address: IpAddr) -> String {
+    match address.to_canonical() {
+        IpAddr::V4(address) => address.to_string(),
+        IpAddr::V6(address) => format!("{:x}", address.to_bits() >> 64),
+    }
+}
+
+impl Service {
+    pub(crate) async fn vote(
+        &self,
+        id: &str,
+        voter: &str,
+        is_helpful: bool,
+    ) -> Result<(), Refusal> {
+        let store = &self.context.store;
+        let records = store.local_control();
+        read::public(&records, id)?;
+        let tag = hmac::sign(
+            &self.key("article vote"),
+            format!("{id}\0{voter}").as_bytes(),
+        );
+        let hash = u32::from_be_bytes(tag.as_ref().first_chunk().copied().unwrap_or_default());
+        let vote = (hash & !1) | u32::from(is_helpful);
+        if (records.get::<Votes>(id)?).is_some_and(|it| it.value.recent.contains(&vote)) {
+            return Ok(());
+        }
+        for _ in (0..ATTEMPTS_MAX).take_while(|_| self.budgets.votes.take()) {
+            let article = store.get::<Article>(CONTROL_GROUP, id).await?;
+            let article = article.ok_or_else(|| not_found(Article::KIND, id))?;
+            let found = store.get::<Votes>(CONTROL_GROUP, id).await?;
+            let mut votes = found.clone().map(|it| it.value).unwrap_or_default();
+            votes.article_id = id.to_owned();
+            votes.count(vote);
+            let mut writes = Transaction::default();
+            (writes.require_unchanged(&article)).create_or_update(found.as_ref(), &votes);
+            if store.commit(CONTROL_GROUP, writes).await?.is_some() {
+                self.catch_up().await;
+                return Ok(());
+            }
+        }
+        Err(exhausted("votes", budget::BURST as usize))
+    }
+}

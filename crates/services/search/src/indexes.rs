@@ -1,0 +1,277 @@
+//! Runs this node's indexes, each in a task of its own.
+//!
+//! An index starts when it is first searched, or when it would be too large to build during a
+//! search. Until then it has no thread. If the index library fails or panics, the task discards
+//! the index and ends, and the next one builds it again.
+
+use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use parking_lot::Mutex;
+use platform::Compute;
+use records::Records;
+use service_kit::{CONTROL_GROUP, SearchSource, ServiceContext, group_name};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout_at};
+use tokio_util::sync::CancellationToken;
+
+use crate::Cells;
+use crate::model::View;
+use crate::record_index::RecordIndex;
+use crate::stored::{IndexHits, IndexQuery};
+use crate::transcript_index::{self, TRANSCRIPTS, TranscriptIndex};
+
+/// How often the node looks for indexes to start.
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
+/// How often the directories of former replicas are deleted.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
+/// The number of records from which an index is built before it is searched.
+const EAGER_RECORDS_MIN: u64 = 1_000;
+/// Searches wait for a new index during this time. If it takes longer, they ask another node.
+const BUILD_WAIT: Duration = Duration::from_secs(2);
+/// After an update, an index rests for as long as the update took, up to this limit.
+const REST_MAX: Duration = Duration::from_secs(1);
+
+/// Why an index cannot be updated or searched.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Failure {
+    /// Something else is missing for now, such as disk space or a part of the archive.
+    Unavailable,
+    /// The index must be built again.
+    Damaged,
+}
+
+/// The library's message is dropped, because it can contain indexed text.
+impl From<fulltext::Error> for Failure {
+    fn from(_: fulltext::Error) -> Self {
+        Self::Damaged
+    }
+}
+
+/// Keeps one index up to date.
+#[async_trait::async_trait]
+pub(crate) trait Indexer: Send + 'static {
+    /// The time between updates while there are no searches.
+    const INTERVAL: Duration;
+    /// How long a search waits for an update before it uses the previous view.
+    const PATIENCE: Duration;
+
+    /// Applies the changes since the last call. Returns `None` if there is nothing to search.
+    async fn update(
+        &mut self,
+        pool: &Compute,
+        records: Records,
+        is_searched: bool,
+    ) -> Result<Option<View>, Failure>;
+
+    /// Deletes whatever the index has stored.
+    fn discard(self);
+}
+
+/// Runs a blocking call to the index library.
+pub(crate) async fn blocking<T: Send + 'static>(
+    pool: &Compute,
+    job: impl FnOnce() -> Result<T, Failure> + Send + 'static,
+) -> Result<T, Failure> {
+    let result = AssertUnwindSafe(pool.run(job)).catch_unwind().await;
+    result.unwrap_or(Err(Failure::Damaged))
+}
+
+/// What searches share with the task of one index.
+struct Running {
+    /// The number of searches so far.
+    searches: watch::Sender<u64>,
+    /// The number of searches that preceded the last update, and its result.
+    view: watch::Receiver<(u64, Option<View>)>,
+    patience: Duration,
+    started: Instant,
+    damaged: CancellationToken,
+}
+
+impl Running {
+    /// Asks for an update, and returns the newest view.
+    async fn view(&self) -> Option<View> {
+        let mut number = 0;
+        self.searches.send_modify(|searches| {
+            *searches += 1;
+            number = *searches;
+        });
+        let mut view = self.view.clone();
+        let deadline = (Instant::now() + self.patience).max(self.started + BUILD_WAIT);
+        drop(timeout_at(deadline, view.wait_for(|view| view.0 >= number)).await);
+        view.borrow().1.clone()
+    }
+}
+
+/// The indexes of this node.
+pub(crate) struct Indexes {
+    context: ServiceContext,
+    cells: Arc<dyn Cells>,
+    running: Mutex<BTreeMap<(u32, &'static str), Arc<Running>>>,
+    /// Runs searches, so that they wait for neither updates nor snapshots.
+    readers: Mutex<Option<Compute>>,
+}
+
+impl Indexes {
+    pub(crate) fn start(context: &ServiceContext, cells: Arc<dyn Cells>) -> Arc<Self> {
+        let indexes = Arc::new(Self {
+            context: context.clone(),
+            cells,
+            running: Mutex::default(),
+            readers: Mutex::default(),
+        });
+        let discovering = indexes.clone().discover();
+        let task = context.stop.clone().run_until_cancelled_owned(discovering);
+        context.env.edge.spawn("search discovery", task).detach();
+        indexes
+    }
+
+    /// Returns the pool for searches.
+    pub(crate) fn readers(&self) -> Result<Compute, Failure> {
+        let mut readers = self.readers.lock();
+        if readers.is_none() {
+            *readers = self.context.env.indexes.compute().ok();
+        }
+        readers.clone().ok_or(Failure::Unavailable)
+    }
+
+    /// Searches an index of a local replica.
+    pub(crate) async fn search(&self, query: IndexQuery) -> Result<IndexHits, Failure> {
+        let replica = self.context.store.replica(query.cell);
+        let replica = replica.ok_or(Failure::Unavailable)?;
+        let running = if query.index == TRANSCRIPTS {
+            self.transcripts(query.cell)
+        } else {
+            let mut sources = self.sources().into_iter();
+            let source = sources.find(|source| source.index() == query.index);
+            let source = source.ok_or(Failure::Unavailable)?;
+            if count(&replica.records(), &*source) == 0 {
+                return Ok(IndexHits::default());
+            }
+            self.records(query.cell, &source)
+        };
+        let view = running.view().await.ok_or(Failure::Unavailable)?;
+        let hits = blocking(&self.readers()?, move || Ok(view.search(&query)?)).await;
+        hits.inspect_err(|_| running.damaged.cancel())
+    }
+
+    fn sources(&self) -> Vec<Arc<dyn SearchSource>> {
+        let sources = self.context.links.search_sources.lock();
+        sources.iter().filter_map(Weak::upgrade).collect()
+    }
+
+    fn records(&self, cell: u32, source: &Arc<dyn SearchSource>) -> Arc<Running> {
+        let create = || RecordIndex::new(source.clone(), self.context.stop.clone());
+        self.get_or_start((cell, source.index()), create)
+    }
+
+    fn transcripts(&self, cell: u32) -> Arc<Running> {
+        let create = || TranscriptIndex::new(&self.context, self.cells.clone(), cell);
+        self.get_or_start((cell, TRANSCRIPTS), create)
+    }
+
+    fn get_or_start<I: Indexer>(
+        &self,
+        key: (u32, &'static str),
+        create: impl FnOnce() -> I,
+    ) -> Arc<Running> {
+        let mut all = self.running.lock();
+        if let Some(running) = all.get(&key).filter(|it| it.view.has_changed().is_ok()) {
+            return running.clone();
+        }
+        let (views, view) = watch::channel((0, None));
+        let running = Arc::new(Running {
+            searches: watch::Sender::new(0),
+            view,
+            patience: I::PATIENCE,
+            started: Instant::now(),
+            damaged: CancellationToken::new(),
+        });
+        all.insert(key, running.clone());
+        let task = run(self.context.clone(), key, create(), running.clone(), views);
+        let task = self.context.stop.clone().run_until_cancelled_owned(task);
+        self.context.env.edge.spawn("search index", task).detach();
+        running
+    }
+
+    async fn discover(self: Arc<Self>) {
+        let (store, mut swept) = (&self.context.store, Instant::now());
+        let directory = transcript_index::directory(&self.context);
+        loop {
+            sleep(DISCOVERY_INTERVAL).await;
+            let mut local = Vec::new();
+            for cell in store.groups().into_iter().filter(|it| *it != CONTROL_GROUP) {
+                let Some(replica) = store.replica(cell) else {
+                    continue;
+                };
+                local.push(group_name(cell));
+                for source in self.sources() {
+                    if count(&replica.records(), &*source) >= EAGER_RECORDS_MIN {
+                        self.records(cell, &source);
+                    }
+                }
+                if directory.is_some() && self.cells.retained(cell) != crate::Retained::default() {
+                    self.transcripts(cell);
+                }
+            }
+            if let Some(directory) = &directory
+                && swept.elapsed() >= SWEEP_INTERVAL
+            {
+                swept = Instant::now();
+                transcript_index::sweep(&self.context, directory, &local).await;
+            }
+        }
+    }
+}
+
+fn count(records: &Records, source: &dyn SearchSource) -> u64 {
+    let kinds = source.kinds().iter();
+    kinds.map(|kind| records.usage_of(kind).records).sum()
+}
+
+/// Updates an index until it is damaged, or until the node no longer has the replica.
+async fn run<I: Indexer>(
+    context: ServiceContext,
+    (cell, index): (u32, &'static str),
+    mut indexer: I,
+    running: Arc<Running>,
+    views: watch::Sender<(u64, Option<View>)>,
+) {
+    let Ok(pool) = context.env.indexes.compute() else {
+        return;
+    };
+    let mut searches = running.searches.subscribe();
+    loop {
+        let (number, started) = (*searches.borrow_and_update(), Instant::now());
+        let Some(records) = context.store.replica(cell).map(|it| it.records()) else {
+            break;
+        };
+        let is_searched = number > views.borrow().0;
+        let result = match running.damaged.is_cancelled() {
+            true => Err(Failure::Damaged),
+            false => indexer.update(&pool, records, is_searched).await,
+        };
+        if matches!(result, Err(Failure::Damaged)) {
+            let cell = group_name(cell);
+            tracing::warn!(cell, index, "a search index is damaged; building it again");
+            break;
+        }
+        views.send_replace((number, result.ok().flatten()));
+        sleep(started.elapsed().min(REST_MAX)).await;
+        tokio::select! {
+            biased;
+            () = running.damaged.cancelled() => {}
+            _ = searches.changed() => {}
+            () = sleep(I::INTERVAL) => {}
+        }
+    }
+    views.send_replace((u64::MAX, None));
+    let discard = move || {
+        indexer.discard();
+        Ok(())
+    };
+    blocking(&pool, discard).await.ok();
+}

@@ -1,0 +1,410 @@
+//! Tests the indexes and `SearchTranscripts` with in-memory stores and fake cells.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use platform::Compute;
+use platform::index::{Index, IndexError, IndexFactory};
+use platform::memory::MemoryIndexes;
+use prost::Message as _;
+use proto_api::rpc::decode_response;
+use proto_api::v1::transcript_item::Content;
+use proto_api::v1::*;
+use proto_internal::raft::v1::ForwardCall;
+use records::{Key, Record, Txn};
+use requests::customer_records::{TOMBSTONE, Tombstone, identity_id};
+use requests::errors::refusal;
+use requests::methods::Handlers;
+use service_kit::testing::{self, MemoryStore};
+use service_kit::{Search as _, SearchDocument, SearchQuery, SearchSource, ServiceContext};
+
+use crate::stored::IndexQuery;
+use crate::{ArchivePage, Cells, Conversation, Conversations, Heading, Position, Retained};
+use crate::{Service, handlers, model, v1};
+
+/// Cell 1's conversations. The archive's conversation at offset n is all of day n, which is log
+/// index n + 1.
+#[derive(Default)]
+struct FakeCells {
+    recent: Mutex<Vec<(Heading, &'static str)>>,
+    archive: Mutex<Vec<(Heading, &'static str)>>,
+    expired: AtomicUsize,
+    is_incomplete: AtomicBool,
+    pages_read: AtomicUsize,
+}
+
+fn conversations(all: Vec<(Heading, &'static str)>) -> Conversations {
+    Box::new(all.into_iter().map(|(heading, text)| Conversation {
+        heading,
+        texts: Box::new(move || vec![text.to_owned()]),
+    }))
+}
+
+#[async_trait::async_trait]
+impl Cells for FakeCells {
+    fn hosts(&self, _cell: u32) -> Vec<String> {
+        vec!["fra-n1".to_owned()]
+    }
+
+    fn recent(&self, cell: u32) -> Conversations {
+        let all = self.recent.lock().clone();
+        conversations(if cell == 1 { all } else { Vec::new() })
+    }
+
+    fn retained(&self, cell: u32) -> Retained {
+        let (expired, count) = match cell {
+            1 => (self.expired.load(Relaxed), self.archive.lock().len()),
+            _ => (0, 0),
+        };
+        let days = expired as u64..count as u64;
+        Retained {
+            expired_upto: expired as u64,
+            days: days.map(|day| day + 1..day + 2).collect(),
+        }
+    }
+
+    async fn archived(&self, _cell: u32, after: Position, upto: u64) -> io::Result<ArchivePage> {
+        if self.is_incomplete.load(Relaxed) {
+            return Err(io::Error::other("incomplete"));
+        }
+        self.pages_read.fetch_add(1, Relaxed);
+        let page = self.archive.lock()[after.0 as usize..upto as usize].to_vec();
+        Ok(ArchivePage {
+            conversations: conversations(page),
+            next: None,
+        })
+    }
+}
+
+/// Claims a real disk, and counts the thread pools that are started.
+#[derive(Default)]
+struct DiskIndexes(AtomicUsize);
+
+impl IndexFactory for DiskIndexes {
+    fn open(&self, dir: &Path) -> Result<Box<dyn Index>, IndexError> {
+        MemoryIndexes.open(dir)
+    }
+
+    fn set_aside(&self, dir: &Path) -> Result<(), IndexError> {
+        MemoryIndexes.set_aside(dir)
+    }
+
+    fn min_free_bytes(&self) -> u64 {
+        1
+    }
+
+    fn compute(&self) -> io::Result<Compute> {
+        self.0.fetch_add(1, Relaxed);
+        Ok(Compute::inline())
+    }
+}
+
+/// Indexes a record whose ID is `RESULT/N` under `RESULT`.
+#[derive(Default)]
+struct Notes {
+    panics: AtomicBool,
+}
+
+impl SearchSource for Notes {
+    fn index(&self) -> &'static str {
+        "notes"
+    }
+
+    fn kinds(&self) -> &'static [&'static str] {
+        &["note"]
+    }
+
+    fn document(&self, record: &Record) -> Option<SearchDocument> {
+        assert!(!self.panics.swap(false, Relaxed), "injected");
+        Some(SearchDocument {
+            result_id: record.key.id().split_once('/')?.0.to_owned(),
+            text: String::from_utf8(record.value.to_vec()).ok()?,
+            ..SearchDocument::default()
+        })
+    }
+}
+
+struct Fixture {
+    context: ServiceContext,
+    memory: Arc<MemoryStore>,
+    cells: Arc<FakeCells>,
+    notes: Arc<Notes>,
+    pools: Arc<DiskIndexes>,
+    service: Arc<Service>,
+    directory: tempfile::TempDir,
+}
+
+impl Fixture {
+    fn new() -> Self {
+        let (mut env, pools) = (platform::memory::env(1), Arc::<DiskIndexes>::default());
+        env.indexes = pools.clone();
+        let (mut context, memory) = testing::context(env, config::Config::default());
+        let directory = tempfile::tempdir().unwrap();
+        context.data_dir = directory.path().to_owned();
+        let (cells, notes) = (Arc::<FakeCells>::default(), Arc::<Notes>::default());
+        let source: Arc<dyn SearchSource> = notes.clone();
+        (context.links.search_sources.lock()).push(Arc::downgrade(&source));
+        Self {
+            service: crate::start(&context, cells.clone()),
+            context,
+            memory,
+            cells,
+            notes,
+            pools,
+            directory,
+        }
+    }
+
+    /// Stops the service, calls `meanwhile` with the index directory, and starts it again.
+    async fn restart(&mut self, meanwhile: impl FnOnce(&Path)) {
+        std::mem::take(&mut self.context.stop).cancel();
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        meanwhile(&self.directory.path().join("search/c1"));
+        self.service = crate::start(&self.context, self.cells.clone());
+    }
+
+    async fn write(&self, kind: &str, puts: &[(&str, &[u8])], deletes: &[&str]) {
+        let record = |(id, value): &(&str, &[u8])| Record::new(Key::new(kind, id), value.to_vec());
+        let txn = Txn {
+            puts: puts.iter().map(record).collect(),
+            deletes: deletes.iter().map(|id| Key::new(kind, id)).collect(),
+            quota_bytes: u64::MAX,
+            ..Txn::default()
+        };
+        let result = ports::RecordStore::commit(&*self.memory, 1, txn).await;
+        result.unwrap().unwrap();
+    }
+
+    async fn notes(&self, text: &str, limit: usize) -> Result<String, Refusal> {
+        let query = SearchQuery {
+            index: "notes".to_owned(),
+            text: text.to_owned(),
+            filters: Vec::new(),
+            limit,
+        };
+        let hits = self.service.query(1, &query).await?;
+        Ok(sorted(hits.into_iter().map(|hit| hit.id)))
+    }
+
+    /// Returns the index's hits for `bag`, before any access check.
+    async fn hits(&self, caller: &Principal) -> String {
+        let hits = self.service.lookup(IndexQuery {
+            cell: 1,
+            index: "transcripts".to_owned(),
+            text: "bag".to_owned(),
+            filters: model::filters(caller, None),
+            limit: 10,
+            agent: caller.agent.clone(),
+        });
+        sorted(hits.await.unwrap().into_iter().map(|hit| hit.id))
+    }
+
+    async fn search(&self, query: &str) -> Result<v1::SearchTranscriptsResponse, Refusal> {
+        let (query, limit) = (query.to_owned(), 1);
+        let call = testing::admin_call(&v1::SearchTranscriptsRequest { query, limit });
+        let handlers = Handlers::new(&[handlers::declare]);
+        decode_response(handlers.call(&self.service, &call).await)
+    }
+}
+
+fn sorted(ids: impl Iterator<Item = String>) -> String {
+    let mut ids = Vec::from_iter(ids);
+    ids.sort();
+    ids.concat()
+}
+
+fn ended(id: &str, customer: &str, opened_wall_ms: u64) -> (Heading, &'static str) {
+    let heading = Heading {
+        id: id.to_owned(),
+        account: "web".to_owned(),
+        customer: customer.to_owned(),
+        queue: format!("queue-{id}"),
+        opened_wall_ms,
+        is_over: true,
+        ..Heading::default()
+    };
+    (heading, "my bags are lost")
+}
+
+fn staff(role: Role, agent: &str) -> Principal {
+    Principal {
+        role: role.into(),
+        agent: agent.to_owned(),
+        ..Principal::default()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn record_index_starts_on_demand_and_follows_changes() {
+    let it = Fixture::new();
+    assert_eq!(it.notes("refund", 9).await.unwrap(), "");
+    let ids = Vec::from_iter((0..9).map(|n| format!("a/{n}")));
+    let mut puts = Vec::from_iter(ids.iter().map(|id| (id.as_str(), &b"refund"[..])));
+    puts.extend([("b/1", &b"refunds are slow"[..]), ("c/1", b"bag")]);
+    it.write("note", &puts, &[]).await;
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert_eq!(it.pools.0.load(Relaxed), 0);
+    assert_eq!(it.notes("refund", 2).await.unwrap(), "ab");
+
+    it.write("note", &[("c/1", b"refund")], &["a/0", "b/1"])
+        .await;
+    assert_eq!(it.notes("refund", 9).await.unwrap(), "ac");
+    assert_eq!(it.notes("bag", 9).await.unwrap(), "");
+
+    // The store forgets these changes before the index sees them.
+    it.write("note", &[("a/1", b"bag"), ("b/2", b"bag")], &["c/1"])
+        .await;
+    let ids = Vec::from_iter((0..1_400).map(|n| n.to_string()));
+    let others = Vec::from_iter(ids.iter().map(|id| (id.as_str(), &b""[..])));
+    for _ in 0..3 {
+        it.write("other", &others, &[]).await;
+    }
+    assert_eq!(it.notes("refund", 9).await.unwrap(), "a");
+    assert_eq!(it.notes("bag", 9).await.unwrap(), "ab");
+}
+
+#[tokio::test(start_paused = true)]
+async fn record_index_is_built_again_after_a_panic() {
+    let it = Fixture::new();
+    it.write("note", &[("a/1", b"bag")], &[]).await;
+    it.notes.panics.store(true, Relaxed);
+    assert!(it.notes("bag", 9).await.unwrap_err().retry_after_ms > 0);
+    assert_eq!(it.notes("bag", 9).await.unwrap(), "a");
+}
+
+#[tokio::test(start_paused = true)]
+async fn archive_index_resumes_from_its_checkpoint_and_is_rebuilt_when_damaged() {
+    let (mut it, admin) = (Fixture::new(), staff(Role::Admin, ""));
+    it.cells.archive.lock().push(ended("a", "ann", 1));
+    tokio::time::sleep(Duration::from_secs(6)).await;
+    assert_eq!(it.cells.pages_read.load(Relaxed), 1);
+    it.restart(|_| {}).await;
+    assert_eq!(it.hits(&admin).await, "a");
+    assert_eq!(it.cells.pages_read.load(Relaxed), 1);
+
+    let damages: [fn(&Path); 3] = [
+        |directory| std::fs::write(directory.join("meta.json"), "{").unwrap(),
+        |directory| std::fs::remove_dir_all(directory).unwrap(),
+        |directory| {
+            let paths = std::fs::read_dir(directory).unwrap();
+            for path in paths.map(|entry| entry.unwrap().path()) {
+                if path.extension().is_some_and(|it| it == "term") {
+                    let mut bytes = std::fs::read(&path).unwrap();
+                    bytes[0] ^= 1;
+                    std::fs::write(path, bytes).unwrap();
+                }
+            }
+        },
+    ];
+    for (number, damage) in damages.into_iter().enumerate() {
+        it.restart(damage).await;
+        assert_eq!(it.hits(&admin).await, "a");
+        assert_eq!(it.cells.pages_read.load(Relaxed), number + 2);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn retention_and_erasure_remove_entries_but_not_later_conversations() {
+    let (mut it, admin) = (Fixture::new(), staff(Role::Admin, ""));
+    *it.cells.archive.lock() = vec![ended("a", "ann", 1), ended("b", "bob", 1)];
+    *it.cells.recent.lock() = vec![ended("c", "bob", 2)];
+    assert_eq!(it.hits(&admin).await, "abc");
+    let tombstone = Tombstone { erased_wall_ms: 2 }.encode_to_vec();
+    let id = identity_id("web", "bob");
+    it.write(TOMBSTONE, &[(&id, &tombstone)], &[]).await;
+    assert_eq!(it.hits(&admin).await, "a");
+
+    it.cells.recent.lock().clear();
+    let later = [ended("c", "bob", 2), ended("d", "bob", 3)];
+    it.cells.archive.lock().extend(later);
+    assert_eq!(it.hits(&admin).await, "ad");
+    it.restart(|_| {}).await;
+    it.cells.expired.store(1, Relaxed);
+    assert_eq!(it.hits(&admin).await, "d");
+}
+
+#[tokio::test(start_paused = true)]
+async fn hits_are_limited_to_the_callers_conversations() {
+    let it = Fixture::new();
+    *it.cells.archive.lock() = vec![ended("a", "ann", 1), ended("b", "bob", 1)];
+    let (mut open, text) = ended("c", "bob", 2);
+    (open.is_over, open.agents) = (false, vec!["mia".to_owned()]);
+    *it.cells.recent.lock() = vec![(open, text)];
+    let (mia, noah) = (staff(Role::Agent, "mia"), staff(Role::Agent, "noah"));
+    assert_eq!(it.hits(&mia).await, "bc");
+    assert_eq!(it.hits(&noah).await, "");
+    assert_eq!(it.hits(&staff(Role::Agent, "")).await, "");
+    let mut supervisor = staff(Role::Supervisor, "");
+    supervisor.queues.push("queue-a".to_owned());
+    assert_eq!(it.hits(&supervisor).await, "a");
+
+    it.cells.recent.lock()[0].0.agents = vec!["noah".to_owned()];
+    assert_eq!(it.hits(&mia).await, "");
+    assert_eq!(it.hits(&noah).await, "bc");
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_that_cannot_answer_asks_another() {
+    let (mut asking, host) = (Fixture::new(), Fixture::new());
+    *host.cells.archive.lock() = vec![ended("a", "ann", 1)];
+    *asking.cells.archive.lock() = vec![ended("a", "ann", 1)];
+    asking.cells.is_incomplete.store(true, Relaxed);
+    asking.context.node_name = "fra-n2".to_owned();
+    asking.restart(|_| {}).await;
+    let handler: Arc<dyn service_kit::PeerHandler> = host.service.clone();
+    asking.context.peers.serve(crate::lookup::METHOD, &handler);
+    assert_eq!(asking.hits(&staff(Role::Admin, "")).await, "a");
+}
+
+async fn transcript(
+    request: &SupervisorServiceGetTranscriptRequest,
+    call: &ForwardCall,
+) -> Result<SupervisorServiceGetTranscriptResponse, Refusal> {
+    assert_eq!(service_kit::principal(call)?.name, "root");
+    if request.conversation_id == "hidden" {
+        return Err(refusal(ErrorReason::ConversationNotFound, ""));
+    }
+    let mut response = SupervisorServiceGetTranscriptResponse::default();
+    let text = "hello".to_owned();
+    response.items.push(TranscriptItem {
+        content: Some(Content::Message(Message {
+            text,
+            ..Message::default()
+        })),
+        ..TranscriptItem::default()
+    });
+    response.notes.push(InternalNote {
+        text: format!("bags of {}", request.conversation_id),
+        ..InternalNote::default()
+    });
+    Ok(response)
+}
+
+#[tokio::test(start_paused = true)]
+async fn search_skips_what_the_caller_cannot_read_and_names_incomplete_cells() {
+    let it = Fixture::new();
+    let api = Handlers::<()>::new(&[|api| {
+        api.add::<SupervisorServiceGetTranscriptRequest>(|(), request, call| {
+            Box::pin(transcript(request, call))
+        });
+    }]);
+    let _api = testing::serve_api(&it.context, api, ());
+    *it.cells.recent.lock() = vec![ended("hidden", "bob", 1)];
+    *it.cells.archive.lock() = vec![ended("a", "ann", 1)];
+    it.cells.is_incomplete.store(true, Relaxed);
+    assert_eq!(it.search("bag").await.unwrap().missing_cells, ["c1"]);
+
+    it.cells.is_incomplete.store(false, Relaxed);
+    let found = it.search("bag").await.unwrap();
+    assert_eq!((found.matches.len(), found.missing_cells.len()), (1, 0));
+    let first = &found.matches[0];
+    assert_eq!((&*first.snippet, first.from_note), ("bags of a", true));
+    for query in [" ".to_owned(), "x".repeat(513)] {
+        let refused = it.search(&query).await.unwrap_err();
+        assert_eq!(refused.reason(), ErrorReason::FieldInvalid);
+    }
+}

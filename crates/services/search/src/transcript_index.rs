@@ -1,0 +1,335 @@
+//! The index of one cell's conversations, in two parts.
+//!
+//! The archived part follows the node's own archive, and is kept in a directory with a checkpoint.
+//! A node without a real disk keeps it in memory. The recent part has the conversations in the
+//! cell's state. It is updated only by searches, so that messages cost nothing to index otherwise.
+//!
+//! Invariant: an update reads the recent conversations before the archive's extent, so one that is
+//! archived in between is in at least one part.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use fulltext::{Index, Writer};
+use parking_lot::Mutex;
+use platform::{Compute, Env};
+use records::Records;
+use requests::customer_records::TOMBSTONE;
+use service_kit::{ServiceContext, group_name};
+use tokio::time::Instant;
+
+use crate::indexes::{Failure, Indexer, blocking};
+use crate::model::{self, View};
+use crate::record_index::in_memory;
+use crate::{Cells, Conversations, Heading, Position};
+
+/// The name of the index.
+pub(crate) const TRANSCRIPTS: &str = "transcripts";
+/// Changing this rebuilds every directory. It must change with the terms of a document.
+const FORMAT: u32 = 1;
+/// How long after the last search the recent part is dropped.
+const RECENT_IDLE: Duration = Duration::from_secs(600);
+/// The number of archive pages between checkpoints.
+const PAGES_PER_COMMIT: u32 = 64;
+/// The free disk space below which the index does not grow, to leave it to the log.
+const FREE_BYTES_MIN: u64 = 1 << 30;
+
+/// Returns the directory of the indexes, or `None` if the node has no real disk. The index library
+/// bypasses `env.disk`, and only the indexes of a real disk need free space.
+pub(crate) fn directory(context: &ServiceContext) -> Option<PathBuf> {
+    (context.env.indexes.min_free_bytes() > 0).then(|| context.data_dir.join("search"))
+}
+
+/// Deletes the indexes of all cells but the named ones.
+pub(crate) async fn sweep(context: &ServiceContext, directory: &Path, kept: &[String]) {
+    let names = context.env.disk.list_dirs(directory).await;
+    for name in names.iter().flatten().filter(|name| !kept.contains(name)) {
+        let path = directory.join(name);
+        context.env.compute.run(move || remove(&path)).await;
+    }
+}
+
+fn remove(directory: &Path) {
+    if let Err(error) = std::fs::remove_dir_all(directory)
+        && error.kind() != std::io::ErrorKind::NotFound
+    {
+        tracing::warn!(directory = %directory.display(), %error, "cannot delete a search index");
+    }
+}
+
+/// How far the archived part has got. It is committed together with the documents.
+#[derive(Clone, Default, PartialEq)]
+struct Checkpoint {
+    /// The format and the cluster's ID.
+    origin: String,
+    /// Every conversation up to this position is indexed.
+    position: Position,
+    /// The first log index of each day that has documents.
+    days: Vec<u64>,
+    /// Every erasure up to this revision of the record store is applied.
+    erased_upto: u64,
+}
+
+impl Checkpoint {
+    fn encode(&self) -> String {
+        serde_json::json!([self.origin, self.position, self.days, self.erased_upto]).to_string()
+    }
+
+    fn decode(text: &str) -> Option<Self> {
+        let (origin, position, days, erased_upto) = serde_json::from_str(text).ok()?;
+        Some(Self {
+            origin,
+            position,
+            days,
+            erased_upto,
+        })
+    }
+}
+
+struct Archived {
+    index: Index,
+    writer: Writer,
+    checkpoint: Checkpoint,
+    committed: Checkpoint,
+    /// The revision at which the tombstones were last read.
+    scanned: u64,
+}
+
+impl Archived {
+    /// Opens the index, or starts an empty one if it is damaged or from another cluster.
+    fn open(directory: Option<&Path>, origin: String) -> Result<Self, Failure> {
+        let empty = Checkpoint {
+            origin,
+            ..Checkpoint::default()
+        };
+        let Some(directory) = directory else {
+            return Ok(Self::new(in_memory()?, empty));
+        };
+        let open = || {
+            std::fs::create_dir_all(directory).ok()?;
+            let index = Index::open(directory).ok()?;
+            let found = match index.checkpoint().ok()? {
+                text if text.is_empty() && index.documents() == 0 => empty.clone(),
+                text => Checkpoint::decode(&text).filter(|it| it.origin == empty.origin)?,
+            };
+            let writer = index.writer().ok()?;
+            Some(Self::new((index, writer), found))
+        };
+        let opened = open().or_else(|| {
+            let path = directory.display();
+            tracing::warn!(directory = %path, "cannot open a search index; building it again");
+            remove(directory);
+            open()
+        });
+        opened.ok_or(Failure::Unavailable)
+    }
+
+    fn new((index, writer): (Index, Writer), checkpoint: Checkpoint) -> Self {
+        Self {
+            index,
+            writer,
+            committed: checkpoint.clone(),
+            scanned: checkpoint.erased_upto,
+            checkpoint,
+        }
+    }
+
+    /// Removes expired days and erased customers. This precedes every addition, so the index has
+    /// none of the conversations that a customer opened after the erasure.
+    fn prune(&mut self, records: &Records, expired_upto: u64) -> Result<(), Failure> {
+        let checkpoint = &mut self.checkpoint;
+        for day in checkpoint.days.extract_if(.., |day| *day <= expired_upto) {
+            self.writer.delete_matching(&model::day_term(day));
+        }
+        if records.revision() > self.scanned {
+            let new = records.of_kind(TOMBSTONE);
+            for tombstone in new.filter(|it| it.revision > self.scanned) {
+                let term = model::identity_term(tombstone.key.id());
+                self.writer.delete_matching(&term);
+                checkpoint.erased_upto = checkpoint.erased_upto.max(tombstone.revision);
+            }
+            self.scanned = records.revision();
+        }
+        self.commit()
+    }
+
+    fn add(&mut self, day: u64, page: Conversations, records: &Records) -> Result<(), Failure> {
+        if !self.checkpoint.days.contains(&day) {
+            self.checkpoint.days.push(day);
+        }
+        for conversation in page.filter(|it| !model::is_erased(&it.heading, records)) {
+            model::add(&mut self.writer, conversation, Some(day))?;
+        }
+        Ok(())
+    }
+
+    fn commit(&mut self) -> Result<(), Failure> {
+        if self.checkpoint != self.committed {
+            self.writer.commit(&self.checkpoint.encode())?;
+            self.committed.clone_from(&self.checkpoint);
+        }
+        Ok(())
+    }
+}
+
+struct Recent {
+    index: Index,
+    writer: Writer,
+    indexed: BTreeMap<String, Heading>,
+}
+
+impl Recent {
+    fn new() -> Result<Self, Failure> {
+        let (index, writer) = in_memory()?;
+        Ok(Self {
+            index,
+            writer,
+            indexed: BTreeMap::new(),
+        })
+    }
+
+    fn update(&mut self, all: Conversations, records: &Records) -> Result<View, Failure> {
+        let (mut before, mut is_changed) = (std::mem::take(&mut self.indexed), false);
+        for conversation in all.filter(|it| !model::is_erased(&it.heading, records)) {
+            let heading = conversation.heading.clone();
+            let earlier = before.remove(&heading.id);
+            if earlier.as_ref() != Some(&heading) {
+                if earlier.is_some() {
+                    self.writer.delete(&heading.id);
+                }
+                model::add(&mut self.writer, conversation, None)?;
+                is_changed = true;
+            }
+            self.indexed.insert(heading.id.clone(), heading);
+        }
+        before.keys().for_each(|id| self.writer.delete(id));
+        if is_changed || !before.is_empty() {
+            self.writer.commit("")?;
+        }
+        Ok(View::of(self.index.clone()).with_customers(self.indexed.values()))
+    }
+}
+
+pub(crate) struct TranscriptIndex {
+    env: Env,
+    cells: Arc<dyn Cells>,
+    cell: u32,
+    origin: String,
+    directory: Option<PathBuf>,
+    archived: Option<Arc<Mutex<Archived>>>,
+    /// The recent part, and when it was last searched.
+    recent: Option<(Recent, Instant)>,
+}
+
+impl TranscriptIndex {
+    pub(crate) fn new(context: &ServiceContext, cells: Arc<dyn Cells>, cell: u32) -> Self {
+        Self {
+            env: context.env.clone(),
+            cells,
+            cell,
+            origin: format!("{FORMAT}/{}", context.cluster_id),
+            directory: directory(context).map(|it| it.join(group_name(cell))),
+            archived: None,
+            recent: None,
+        }
+    }
+
+    async fn update_recent(&mut self, pool: &Compute, records: Records) -> Result<View, Failure> {
+        let (recent, all) = (self.recent.take(), self.cells.recent(self.cell));
+        let update = move || {
+            let mut recent = recent.map_or_else(Recent::new, |it| Ok(it.0))?;
+            Ok((recent.update(all, &records)?, recent))
+        };
+        let (view, recent) = blocking(pool, update).await?;
+        self.recent = Some((recent, Instant::now()));
+        Ok(view)
+    }
+
+    async fn open(&mut self, pool: &Compute) -> Result<Arc<Mutex<Archived>>, Failure> {
+        if let Some(archived) = &self.archived {
+            return Ok(archived.clone());
+        }
+        let (directory, origin) = (self.directory.clone(), self.origin.clone());
+        let opened = blocking(pool, move || Archived::open(directory.as_deref(), origin)).await?;
+        Ok(self.archived.insert(Arc::new(Mutex::new(opened))).clone())
+    }
+
+    async fn check_space(&self) -> Result<(), Failure> {
+        let Some(directory) = &self.directory else {
+            return Ok(());
+        };
+        match self.env.disk.free_space(directory).await {
+            Ok(bytes) if bytes < FREE_BYTES_MIN => Err(Failure::Unavailable),
+            _ => Ok(()),
+        }
+    }
+
+    /// Catches up with the archive. Returns `None` if it has never had a conversation.
+    async fn update_archived(
+        &mut self,
+        pool: &Compute,
+        records: Records,
+    ) -> Result<Option<Index>, Failure> {
+        let retained = self.cells.retained(self.cell);
+        if retained == crate::Retained::default() {
+            return Ok(None);
+        }
+        let archived = self.open(pool).await?;
+        let (part, snapshot) = (archived.clone(), records.clone());
+        let prune = move || part.lock().prune(&snapshot, retained.expired_upto);
+        blocking(pool, prune).await?;
+        let (mut position, mut pages) = (archived.lock().checkpoint.position, 0);
+        for day in retained.days {
+            let end = (day.end.saturating_sub(1), u64::MAX);
+            position = position.max((day.start.saturating_sub(1), u64::MAX));
+            while position < end {
+                self.check_space().await?;
+                let page = self.cells.archived(self.cell, position, end.0).await;
+                let page = page.map_err(|_| Failure::Unavailable)?;
+                (position, pages) = (page.next.unwrap_or(end), pages + 1);
+                let (part, records) = (archived.clone(), records.clone());
+                let add = move || {
+                    let mut part = part.lock();
+                    part.add(day.start, page.conversations, &records)?;
+                    part.checkpoint.position = position;
+                    match position == end || pages % PAGES_PER_COMMIT == 0 {
+                        true => part.commit(),
+                        false => Ok(()),
+                    }
+                };
+                blocking(pool, add).await?;
+            }
+        }
+        Ok(Some(archived.lock().index.clone()))
+    }
+}
+
+#[async_trait::async_trait]
+impl Indexer for TranscriptIndex {
+    const INTERVAL: Duration = Duration::from_secs(30);
+    const PATIENCE: Duration = Duration::from_secs(2);
+
+    async fn update(
+        &mut self,
+        pool: &Compute,
+        records: Records,
+        is_searched: bool,
+    ) -> Result<Option<View>, Failure> {
+        let recent = match is_searched {
+            true => Some(self.update_recent(pool, records.clone()).await?),
+            false => None,
+        };
+        self.recent.take_if(|it| it.1.elapsed() >= RECENT_IDLE);
+        let archived = self.update_archived(pool, records).await?;
+        Ok(recent.map(|view| view.with_archive(archived)))
+    }
+
+    fn discard(self) {
+        drop(self.archived);
+        if let Some(directory) = &self.directory {
+            remove(directory);
+        }
+    }
+}

@@ -1,0 +1,222 @@
+//! Shows a survey to its customer, and stores their answers.
+
+use std::sync::Arc;
+
+use proto_api::v1::{ConversationState, ErrorReason, GetConversationRequest, RateRequest, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::customer_access::CustomerAccess;
+use requests::errors::{RefusalExt as _, not_found, refusal};
+use requests::limits::RETRY_BUSY_MS;
+use requests::methods::Handlers;
+use service_kit::{Entity as _, Stored, Transaction};
+
+use crate::model::{self, OPEN_MS};
+use crate::stored::Survey;
+use crate::v1::{self, CustomerSurvey, SurveyAnswers};
+use crate::{DAY_MS, Surveys, link};
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Surveys>>) {
+    handlers.add::<v1::GetSurveyRequest>(|service, request, call| {
+        Box::pin(async move {
+            let claim = Claim::of_caller(&request.survey_id, call)?;
+            let survey = Some(service.show(&claim).await?);
+            Ok(v1::GetSurveyResponse { survey })
+        })
+    });
+    handlers.add::<v1::GetLinkedSurveyRequest>(|service, request, _| {
+        Box::pin(async move {
+            let survey = Some(service.show(&Claim::of_link(&request.token)?).await?);
+            Ok(v1::GetLinkedSurveyResponse { survey })
+        })
+    });
+    handlers.add::<v1::AnswerSurveyRequest>(|service, request, call| {
+        Box::pin(async move {
+            let claim = Claim::of_caller(&request.survey_id, call)?;
+            let given = (request.request_id.as_str(), request.answers.as_ref());
+            let survey = Some(service.answer(&claim, given, call).await?);
+            Ok(v1::AnswerSurveyResponse { survey })
+        })
+    });
+    handlers.add::<v1::AnswerLinkedSurveyRequest>(|service, request, call| {
+        Box::pin(async move {
+            let claim = Claim::of_link(&request.token)?;
+            let given = (request.request_id.as_str(), request.answers.as_ref());
+            let survey = Some(service.answer(&claim, given, call).await?);
+            Ok(v1::AnswerLinkedSurveyResponse { survey })
+        })
+    });
+}
+
+/// The survey that a caller asks for, and their proof that it is theirs.
+struct Claim<'a> {
+    cell: u32,
+    id: String,
+    proof: Proof<'a>,
+}
+
+enum Proof<'a> {
+    Credential(CustomerAccess<'a>),
+    Link(&'a str),
+}
+
+impl<'a> Claim<'a> {
+    fn of_caller(id: &str, call: &'a ForwardCall) -> Result<Self, Refusal> {
+        let proof = Proof::Credential(CustomerAccess::of(call.principal.as_deref())?);
+        let (cell, id) = model::locate(id)?;
+        Ok(Self { cell, id, proof })
+    }
+
+    fn of_link(token: &'a str) -> Result<Self, Refusal> {
+        let (cell, id) = model::locate(link::survey_id(token)).map_err(|_| link::invalid())?;
+        let proof = Proof::Link(token);
+        Ok(Self { cell, id, proof })
+    }
+}
+
+/// A survey as it is now.
+pub(crate) struct Current {
+    /// The record, if there is one.
+    pub(crate) stored: Option<Stored<Survey>>,
+    /// The survey, including a rating that the engine has and the record still lacks.
+    pub(crate) survey: Survey,
+}
+
+impl Surveys {
+    /// Returns a survey, or `None` if there is none with this ID.
+    pub(crate) async fn current(&self, cell: u32, id: &str) -> Result<Option<Current>, Refusal> {
+        let stored = self.context.store.get::<Survey>(cell, id).await?;
+        let known = stored.as_ref().map(|stored| stored.value.clone());
+        let survey = match known {
+            Some(known) if known.score != 0 => Some(known),
+            known if model::is_ticket(id) => known,
+            known => self.of_conversation(id, known).await?,
+        };
+        Ok(survey.map(|survey| Current { stored, survey }))
+    }
+
+    /// Returns the survey of a conversation that has ended, with the engine's rating.
+    async fn of_conversation(
+        &self,
+        id: &str,
+        known: Option<Survey>,
+    ) -> Result<Option<Survey>, Refusal> {
+        use ConversationState::{Abandoned, Closed, WrapUp};
+        let conversation_id = id.to_owned();
+        let request = GetConversationRequest { conversation_id };
+        let found = match self.context.api.call_as_system(&request).await {
+            Ok(found) => found.conversation,
+            Err(refused) if refused.reason() == ErrorReason::ConversationNotFound => None,
+            Err(refused) => return Err(refused),
+        };
+        let found = found.filter(|it| matches!(it.state(), WrapUp | Closed | Abandoned));
+        let Some(found) = found.filter(|found| !found.synthetic) else {
+            return Ok(known);
+        };
+        let rating = SurveyAnswers {
+            score: found.score,
+            comment: model::trimmed(&found.rating_comment),
+            ..SurveyAnswers::default()
+        };
+        let ended_ms = match found.ended_wall_ms {
+            0 => self.now_ms(),
+            ended_ms => ended_ms,
+        };
+        let mut survey = known.unwrap_or(Survey {
+            id: request.conversation_id,
+            account: found.account,
+            customer: found.customer,
+            customer_name: found.customer_display_name,
+            language: found.language,
+            queue: found.queue,
+            site: found.site,
+            agent: found.agent,
+            closes_wall_ms: ended_ms + OPEN_MS,
+            expires_wall_ms: ended_ms + OPEN_MS,
+            ..Survey::default()
+        });
+        survey.fill(&rating, &self.settings(&survey.account)?);
+        Ok(Some(survey))
+    }
+
+    /// Returns the writes that store the answers that the record lacks, and their consequences.
+    pub(crate) fn save(&self, current: &mut Current) -> Result<Transaction, Refusal> {
+        let (Current { stored, survey }, mut writes) = (current, Transaction::default());
+        let before = stored.as_ref().map(|stored| stored.value.clone());
+        let before = before.unwrap_or_default();
+        if survey.answers() != before.answers() {
+            let days = self.context.config.borrow().storage.archive_retention_days;
+            let settings = self.settings(&survey.account)?;
+            let terms = (&settings, self.now_ms(), u64::from(days) * DAY_MS);
+            survey.conclude(&before, terms, &mut writes);
+            writes.create_or_update(stored.as_ref(), survey);
+        }
+        Ok(writes)
+    }
+
+    /// Returns the survey if it is the caller's. Any other survey looks like a missing one.
+    async fn claimed(&self, claim: &Claim<'_>) -> Result<Current, Refusal> {
+        match claim.proof {
+            Proof::Link(token) => link::check(self, token)?,
+            Proof::Credential(access) if access.reaches(&claim.id) => {}
+            Proof::Credential(_) => return Err(not_found(Survey::KIND, &claim.id)),
+        }
+        let is_own = |Current { survey, .. }: &Current| match claim.proof {
+            Proof::Link(token) => link::is_for(self, token, survey),
+            Proof::Credential(access) => access.allows(&survey.account, &survey.customer),
+        };
+        let current = self.current(claim.cell, &claim.id).await?.filter(is_own);
+        current.ok_or_else(|| not_found(Survey::KIND, &claim.id))
+    }
+
+    async fn show(&self, claim: &Claim<'_>) -> Result<CustomerSurvey, Refusal> {
+        let survey = self.claimed(claim).await?.survey;
+        Ok(survey.for_customer(self.now_ms()))
+    }
+
+    async fn answer(
+        &self,
+        claim: &Claim<'_>,
+        (request_id, given): (&str, Option<&SurveyAnswers>),
+        call: &ForwardCall,
+    ) -> Result<CustomerSurvey, Refusal> {
+        let given = model::checked(given)?;
+        if let Proof::Link(token) = claim.proof {
+            link::check(self, token)?;
+        }
+        let rule = || async {
+            let mut current = self.claimed(claim).await?;
+            let survey = &mut current.survey;
+            survey.admit(&given, self.now_ms())?;
+            let is_first_score = survey.score == 0 && given.score != 0;
+            survey.fill(&given, &self.settings(&survey.account)?);
+            if is_first_score && !model::is_ticket(&survey.id) {
+                self.rate(survey).await?;
+            }
+            let writes = self.save(&mut current)?;
+            Ok((writes, current.survey.for_customer(self.now_ms())))
+        };
+        let store = &self.context.store;
+        store.write(call, (claim.cell, request_id), rule).await
+    }
+
+    /// Gives the overall score to the engine, unless it has archived the conversation.
+    async fn rate(&self, survey: &Survey) -> Result<(), Refusal> {
+        let request = RateRequest {
+            conversation_id: survey.id.clone(),
+            request_id: self.context.env.random.uuid(),
+            score: survey.score,
+            comment: survey.comment.clone(),
+        };
+        let Err(refused) = self.context.api.call_as_system(&request).await else {
+            return Ok(());
+        };
+        match refused.reason() {
+            ErrorReason::ConversationClosed | ErrorReason::ConversationNotFound => Ok(()),
+            ErrorReason::NotAllowed => {
+                let message = "another request rated the conversation; retry after a short delay";
+                Err(refusal(ErrorReason::Conflict, message).retry(RETRY_BUSY_MS))
+            }
+            _ => Err(refused),
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! The links in invitations: `/survey#ID.EXPIRY.KEY.CUSTOMER.TAG`.
+//!
+//! `TAG` signs what precedes it. `CUSTOMER` is a keyed hash of the customer's address, because a
+//! restored cluster can give a survey's ID to another customer.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use keyring::KeyId;
+use proto_api::v1::{ErrorReason, Refusal};
+use requests::errors::{refusal, unauthenticated};
+use ring::hmac;
+
+use crate::Surveys;
+use crate::model::customer_key;
+use crate::stored::Survey;
+
+const PURPOSE: &str = "survey link";
+/// The length of `CUSTOMER`. The signature makes it unforgeable, so it only has to be distinctive.
+const CUSTOMER_BYTES: usize = 6;
+
+pub(crate) fn invalid() -> Refusal {
+    unauthenticated("the survey link is invalid")
+}
+
+fn key(service: &Surveys, id: KeyId) -> Option<hmac::Key> {
+    let key = service.context.keyring.derive(id, PURPOSE)?;
+    Some(hmac::Key::new(hmac::HMAC_SHA256, &key))
+}
+
+fn customer_hash(key: &hmac::Key, survey: &Survey) -> String {
+    let text = format!("{}\0{}", survey.id, customer_key(&survey.address()));
+    URL_SAFE_NO_PAD.encode(&hmac::sign(key, text.as_bytes()).as_ref()[..CUSTOMER_BYTES])
+}
+
+/// Returns a survey's link at this site if it has a public URL, and otherwise at another one.
+pub(crate) fn url(service: &Surveys, survey: &Survey) -> Option<String> {
+    let context = &service.context;
+    let nodes = context.cluster.nodes();
+    let public = nodes.iter().filter(|node| !node.public_url.is_empty());
+    let node = public.min_by_key(|node| node.site != context.site)?;
+    let key_id = context.keyring.active();
+    let key = key(service, key_id)?;
+    let (expiry_s, customer) = (survey.closes_wall_ms / 1_000, customer_hash(&key, survey));
+    let signed = format!("{}.{expiry_s}.{key_id}.{customer}", survey.id);
+    let tag = URL_SAFE_NO_PAD.encode(hmac::sign(&key, signed.as_bytes()));
+    let origin = node.public_url.trim_end_matches('/');
+    Some(format!("{origin}/survey#{signed}.{tag}"))
+}
+
+/// Returns the ID that a token names, without verifying it.
+pub(crate) fn survey_id(token: &str) -> &str {
+    token.split('.').next().unwrap_or_default()
+}
+
+/// Returns the key, the expiry in Unix seconds and the customer's hash of a genuine token.
+fn open<'a>(service: &Surveys, token: &'a str) -> Option<(hmac::Key, u64, &'a str)> {
+    let (signed, tag) = token.rsplit_once('.')?;
+    let [_, expiry_s, key_id, customer] = Vec::from_iter(signed.splitn(4, '.'))[..] else {
+        return None;
+    };
+    let key = key(service, key_id.parse().ok()?)?;
+    hmac::verify(&key, signed.as_bytes(), &URL_SAFE_NO_PAD.decode(tag).ok()?).ok()?;
+    Some((key, expiry_s.parse().ok()?, customer))
+}
+
+/// Refuses a token that is forged or has expired. This reads no record.
+pub(crate) fn check(service: &Surveys, token: &str) -> Result<(), Refusal> {
+    let (_, expiry_s, _) = open(service, token).ok_or_else(invalid)?;
+    match service.now_ms() / 1_000 < expiry_s {
+        true => Ok(()),
+        false => Err(refusal(ErrorReason::TokenExpired, "the survey has closed")),
+    }
+}
+
+/// Returns true if the token was issued for this survey and its customer.
+pub(crate) fn is_for(service: &Surveys, token: &str, survey: &Survey) -> bool {
+    open(service, token).is_some_and(|(key, _, customer)| customer == customer_hash(&key, survey))
+}

@@ -1,0 +1,284 @@
+//! The records of surveys, and the rules for answers.
+//!
+//! Invariant: each question is answered at most once. A survey therefore changes at most five
+//! times, and its overall score has its consequences exactly once.
+
+use proto_api::v1::{ErrorReason, Refusal};
+use requests::errors::{RefusalExt as _, field_invalid, refusal};
+use requests::{CONTROL_GROUP, limits, validate};
+use service_kit::{Address, Entity, Event, Transaction};
+use unicode_text::is_blank;
+
+use crate::DAY_MS;
+use crate::stored::{Delivery, QuietPeriod, Settings, Step, Survey, Task};
+use crate::v1::{CustomerSurvey, SurveyAnswers};
+
+/// How long answers are accepted after a conversation has ended or a ticket was resolved.
+pub(crate) const OPEN_MS: u64 = 14 * DAY_MS;
+/// The lowest overall score that receives thanks.
+pub(crate) const GOOD_SCORE_MIN: u32 = 4;
+/// The prefix of the index keys that order the answered surveys by time.
+pub(crate) const ANSWERED: &str = "answered/";
+/// The names of the scores, in the order of [`Survey::scores`].
+pub(crate) const QUESTIONS: [&str; 4] = ["score", "speed", "resolution", "attitude"];
+
+/// Returns a survey's cell, and its ID in canonical form.
+pub(crate) fn locate(id: &str) -> Result<(u32, String), Refusal> {
+    validate::name("survey_id", id)?;
+    let ticket = || {
+        let (cell, _) = id.strip_prefix('T')?.split_once('-')?;
+        let cell = cell.parse().ok().filter(|cell| *cell != CONTROL_GROUP)?;
+        Some((cell, id.to_owned()))
+    };
+    let conversation = validate::conversation(id).ok();
+    (conversation.map(|id| (id.cell.0, id.to_string())))
+        .or_else(ticket)
+        .ok_or_else(|| field_invalid("survey_id", "must be the ID of a conversation or a ticket"))
+}
+
+pub(crate) fn is_ticket(id: &str) -> bool {
+    id.starts_with('T')
+}
+
+/// Returns the index key of a customer's surveys.
+pub(crate) fn customer_key(address: &Address) -> String {
+    let Address { account, customer } = address;
+    format!("customer/{}/{account}/{customer}", account.len())
+}
+
+/// Validates a request's answers, and returns them with a trimmed comment.
+pub(crate) fn checked(given: Option<&SurveyAnswers>) -> Result<SurveyAnswers, Refusal> {
+    let mut given = given.cloned().unwrap_or_default();
+    validate::max_bytes("answers.comment", &given.comment, limits::COMMENT_BYTES_MAX)?;
+    given.comment = trimmed(&given.comment);
+    let scores = [given.score, given.speed, given.resolution, given.attitude];
+    if let Some((name, score)) = QUESTIONS.into_iter().zip(scores).find(|it| it.1 > 5) {
+        let message = format!("answers.{name} must be between 1 and 5, but is {score}");
+        return Err(refusal(ErrorReason::ScoreOutOfRange, message).with("score", score));
+    }
+    match given == SurveyAnswers::default() {
+        true => Err(field_invalid("answers", "must have a score or a comment")),
+        false => Ok(given),
+    }
+}
+
+/// Returns a comment without the surrounding whitespace, or nothing if it is blank.
+pub(crate) fn trimmed(comment: &str) -> String {
+    let visible = if is_blank(comment) { "" } else { comment };
+    visible.trim().to_owned()
+}
+
+impl Survey {
+    pub(crate) fn address(&self) -> Address {
+        Address {
+            account: self.account.clone(),
+            customer: self.customer.clone(),
+        }
+    }
+
+    pub(crate) fn scores(&self) -> [u32; 4] {
+        [self.score, self.speed, self.resolution, self.attitude]
+    }
+
+    pub(crate) fn answers(&self) -> SurveyAnswers {
+        SurveyAnswers {
+            score: self.score,
+            speed: self.speed,
+            resolution: self.resolution,
+            attitude: self.attitude,
+            comment: self.comment.clone(),
+        }
+    }
+
+    /// Returns the index key that orders the answered surveys of all cells.
+    pub(crate) fn position(&self) -> String {
+        format!("{ANSWERED}{:013}/{}", self.answered_wall_ms, self.id)
+    }
+
+    pub(crate) fn for_customer(&self, now_ms: u64) -> CustomerSurvey {
+        CustomerSurvey {
+            answers: Some(self.answers()),
+            open: now_ms < self.closes_wall_ms,
+            follow_up: self.needs_follow_up,
+            language: self.language.clone(),
+        }
+    }
+
+    /// Refuses answers that are too late, or that contradict earlier ones.
+    pub(crate) fn admit(&self, given: &SurveyAnswers, now_ms: u64) -> Result<(), Refusal> {
+        if self.closes_wall_ms <= now_ms {
+            let message = "the survey has closed; it accepts answers for 14 days";
+            return Err(refusal(ErrorReason::NotAllowed, message));
+        }
+        let scores = [given.score, given.speed, given.resolution, given.attitude];
+        let differs = |(old, new): (u32, u32)| old != 0 && new != 0 && old != new;
+        let score = self.scores().into_iter().zip(scores).position(differs);
+        let has_both = !self.comment.is_empty() && !given.comment.is_empty();
+        let comment = (has_both && self.comment != given.comment).then_some("comment");
+        match score.map(|at| QUESTIONS[at]).or(comment) {
+            Some(name) => {
+                let message = format!("answers.{name} was already given, and cannot be changed");
+                Err(refusal(ErrorReason::NotAllowed, message).with("field", name))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Fills in the questions that have no answer yet.
+    pub(crate) fn fill(&mut self, given: &SurveyAnswers, settings: &Settings) {
+        if self.score == 0 && given.score != 0 {
+            self.needs_follow_up = given.score <= settings.follow_up_score_max;
+        }
+        for (own, given) in [
+            (&mut self.score, given.score),
+            (&mut self.speed, given.speed),
+            (&mut self.resolution, given.resolution),
+            (&mut self.attitude, given.attitude),
+        ] {
+            *own = if *own == 0 { given } else { *own };
+        }
+        if self.comment.is_empty() {
+            self.comment.clone_from(&given.comment);
+        }
+    }
+
+    /// Adds the event and the tasks for the answers that `before` lacks, and completes the record.
+    pub(crate) fn conclude(
+        &mut self,
+        before: &Self,
+        (settings, now_ms, retention_ms): (&Settings, u64, u64),
+        writes: &mut Transaction,
+    ) {
+        if self.answered_wall_ms == 0 {
+            self.answered_wall_ms = now_ms;
+            self.expires_wall_ms = self.closes_wall_ms.max(now_ms + retention_ms);
+        }
+        let has_new_score = before.score != self.score;
+        let has_late_comment = before.needs_follow_up && before.comment != self.comment;
+        self.is_comment_late |= has_late_comment;
+        if has_late_comment || (has_new_score && self.needs_follow_up) {
+            writes.put(&Task::new(&self.id, Step::FollowUp, now_ms));
+        }
+        if has_new_score && self.score >= GOOD_SCORE_MIN && settings.invitations {
+            writes.put(&Delivery::from(Task::new(&self.id, Step::Thank, now_ms)));
+        }
+        writes.event(self.event());
+    }
+
+    /// Returns the event for the feed, which contains neither the comment nor the customer's ID.
+    fn event(&self) -> Event {
+        let about = match is_ticket(&self.id) {
+            true => "ticket",
+            false => "conversation",
+        };
+        let commented = if self.comment.is_empty() { "" } else { "true" };
+        let facts = [
+            ("about", about),
+            ("queue", &self.queue),
+            ("account", &self.account),
+            ("agent", &self.agent),
+            ("commented", commented),
+        ];
+        let facts = facts.into_iter().filter(|fact| !fact.1.is_empty());
+        let scores = QUESTIONS.into_iter().zip(self.scores());
+        let scores = scores.filter(|score| score.1 != 0);
+        let data = (facts.map(|(name, value)| (name.to_owned(), value.to_owned())))
+            .chain(scores.map(|(name, score)| (name.to_owned(), score.to_string())));
+        Event {
+            kind: "survey.answered".to_owned(),
+            subject: self.id.clone(),
+            principal: "customer".to_owned(),
+            data: data.collect(),
+        }
+    }
+}
+
+impl Entity for Survey {
+    const KIND: &'static str = "survey";
+
+    fn id(&self) -> String {
+        self.id.clone()
+    }
+
+    fn index_keys(&self) -> Vec<String> {
+        let mut keys = vec![customer_key(&self.address())];
+        keys.extend((self.answered_wall_ms != 0).then(|| self.position()));
+        keys
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        self.expires_wall_ms
+    }
+}
+
+impl Task {
+    pub(crate) fn new(survey_id: &str, step: Step, wall_ms: u64) -> Self {
+        Self {
+            survey_id: survey_id.to_owned(),
+            step: step.into(),
+            created_wall_ms: wall_ms,
+            due_wall_ms: wall_ms.max(1),
+        }
+    }
+
+    /// Returns the task after a failure. The delay is a quarter of its age, from 1 s to 10 min.
+    pub(crate) fn postponed(&self, now_ms: u64) -> Self {
+        let delay_ms = (now_ms.saturating_sub(self.created_wall_ms) / 4).clamp(1_000, 600_000);
+        Self {
+            due_wall_ms: now_ms + delay_ms,
+            ..self.clone()
+        }
+    }
+}
+
+impl Entity for Task {
+    const KIND: &'static str = "survey_task";
+    const RESERVED: bool = true;
+
+    fn id(&self) -> String {
+        format!("{}/{}", self.survey_id, self.step)
+    }
+
+    fn due_at_ms(&self) -> u64 {
+        self.due_wall_ms
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        self.created_wall_ms + OPEN_MS
+    }
+}
+
+impl From<Task> for Delivery {
+    fn from(task: Task) -> Self {
+        Self { task: Some(task) }
+    }
+}
+
+impl Entity for Delivery {
+    const KIND: &'static str = "survey_delivery";
+    const RESERVED: bool = true;
+
+    fn id(&self) -> String {
+        self.task.as_ref().map(Task::id).unwrap_or_default()
+    }
+
+    fn due_at_ms(&self) -> u64 {
+        self.task.as_ref().map_or(0, Task::due_at_ms)
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        self.task.as_ref().map_or(0, |task| task.created_wall_ms) + DAY_MS
+    }
+}
+
+impl Entity for QuietPeriod {
+    const KIND: &'static str = "survey_quiet_period";
+
+    fn id(&self) -> String {
+        self.customer_key.clone()
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        self.until_wall_ms
+    }
+}

@@ -1,0 +1,438 @@
+//! Tests of `SurveyService`, with a fake engine, fake tickets and a fake channel.
+
+use std::collections::BTreeMap;
+use std::future::ready;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use platform::WallClock as _;
+use platform::memory::ManualClock;
+use ports::RecordReplica as _;
+use proto_api::rpc::{Rpc, decode_response};
+use proto_api::v1::{self as api, ErrorReason, Principal, Refusal, Role};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{quorum_lost, refusal};
+use requests::methods::{Dispatch, Handlers, MethodTable};
+use service_kit::testing::{self, FixedCluster, FixedStaff, MemoryStore};
+use service_kit::{
+    Address, ChannelInfo, Channels, DataSubject, Dispatcher, Event, NewTicket, Registry, Runner,
+    ServiceContext, Tickets, Transaction,
+};
+
+use crate::model::OPEN_MS;
+use crate::stored::Survey;
+use crate::tasks::INVITATION_DELAY_MS;
+use crate::v1::{self, CustomerSurvey, SurveyAnswers};
+use crate::{DAY_MS, tickets};
+
+const ACCOUNT: &str = "web-de";
+const TICKET: &str = "T1-40";
+const STAFF: FixedStaff = FixedStaff(&[("root", Role::Admin), ("sue", Role::Supervisor)]);
+
+/// The engine and the other services.
+#[derive(Default)]
+struct State {
+    conversations: BTreeMap<String, api::ConversationSummary>,
+    is_archived: bool,
+    is_down: bool,
+    tickets: Vec<NewTicket>,
+    comments: Vec<String>,
+    sent: Vec<String>,
+}
+
+#[derive(Default)]
+struct World(Mutex<State>);
+
+impl State {
+    fn rate(&mut self, request: &api::RateRequest) -> Result<api::RateResponse, Refusal> {
+        if self.is_archived {
+            return Err(refusal(ErrorReason::ConversationClosed, "archived"));
+        }
+        let found = self.conversations.get_mut(&request.conversation_id);
+        let found = found.unwrap();
+        assert_eq!(found.score, 0, "the engine is rated once");
+        (found.score, found.rating_comment) = (request.score, request.comment.clone());
+        Ok(api::RateResponse {})
+    }
+}
+
+fn engine(handlers: &mut Handlers<Arc<World>>) {
+    handlers.add::<api::GetConversationRequest>(|world, request, _| {
+        let state = world.0.lock();
+        let found = state.conversations.get(&request.conversation_id);
+        let found = found.map(|found| api::GetConversationResponse {
+            conversation: Some(found.clone()),
+            ..Default::default()
+        });
+        let missing = refusal(ErrorReason::ConversationNotFound, "not found");
+        Box::pin(ready(found.ok_or(missing)))
+    });
+    handlers
+        .add::<api::RateRequest>(|world, request, _| Box::pin(ready(world.0.lock().rate(request))));
+    handlers.add::<tickets::GetTicketRequest>(|_, _, _| {
+        let ticket = Some(tickets::Ticket {
+            account: ACCOUNT.to_owned(),
+            customer: "ann".to_owned(),
+            ..Default::default()
+        });
+        Box::pin(ready(Ok(tickets::TicketResponse { ticket })))
+    });
+    handlers.add::<tickets::UpdateTicketRequest>(|world, request, _| {
+        let comment = request.comment.clone().unwrap();
+        world.0.lock().comments.push(comment.text);
+        Box::pin(ready(Ok(Default::default())))
+    });
+}
+
+#[async_trait::async_trait]
+impl Tickets for World {
+    async fn create(&self, ticket: &NewTicket) -> Result<String, Refusal> {
+        let mut state = self.0.lock();
+        if state.is_down {
+            return Err(quorum_lost());
+        }
+        state.tickets.push(ticket.clone());
+        Ok("T1-99".to_owned())
+    }
+}
+
+#[async_trait::async_trait]
+impl Channels for World {
+    fn info(&self, account: &str) -> Option<ChannelInfo> {
+        (account == ACCOUNT).then(ChannelInfo::default)
+    }
+
+    async fn send(&self, _: &Address, _: &str, text: &str) -> Result<(), Refusal> {
+        let mut state = self.0.lock();
+        if state.is_down {
+            return Err(quorum_lost());
+        }
+        state.sent.push(text.to_owned());
+        Ok(())
+    }
+
+    async fn reply_at(&self, _: &str, _: &Address) -> Result<(), Refusal> {
+        Ok(())
+    }
+}
+
+struct Fixture {
+    context: ServiceContext,
+    world: Arc<World>,
+    memory: Arc<MemoryStore>,
+    clock: ManualClock,
+    methods: MethodTable,
+    _running: (Arc<dyn Dispatcher>, Arc<Runner>),
+}
+
+fn visitor(name: &str) -> Option<Principal> {
+    Some(Principal {
+        role: Role::Customer.into(),
+        name: name.to_owned(),
+        account: ACCOUNT.to_owned(),
+        ..Principal::default()
+    })
+}
+
+fn answers([score, speed]: [u32; 2], comment: &str) -> SurveyAnswers {
+    SurveyAnswers {
+        score,
+        speed,
+        comment: comment.to_owned(),
+        ..SurveyAnswers::default()
+    }
+}
+
+impl Fixture {
+    fn start() -> Self {
+        let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+        clock.advance_ms(DAY_MS);
+        env.clock = Arc::new(clock.clone());
+        let (mut context, memory) = testing::context(env, config::Config::default());
+        let routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+        context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
+        let (world, mut registry) = (Arc::<World>::default(), Registry::default());
+        context.links.tickets.set(&(world.clone() as _));
+        context.links.channels.set(&(world.clone() as _));
+        crate::register(&context, &mut registry, Arc::new(STAFF));
+        let engine = testing::serve_api(&context, Handlers::new(&[engine]), world.clone());
+        let runner = Runner::start(&context, registry.workers, registry.timers);
+        Self {
+            context,
+            world,
+            memory,
+            clock,
+            methods: registry.methods,
+            _running: (engine, runner),
+        }
+    }
+
+    async fn call<R: Rpc>(
+        &self,
+        caller: Option<Principal>,
+        mut request: R,
+    ) -> Result<R::Response, ErrorReason> {
+        if let Some(id) = request.request_id_mut() {
+            *id = self.context.env.random.uuid();
+        }
+        let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
+            panic!("services run on the edge");
+        };
+        let call = ForwardCall {
+            principal: caller.map(Box::new),
+            ..ForwardCall::new(&request)
+        };
+        decode_response(handlers.call(&call).await).map_err(|refused| refused.reason())
+    }
+
+    /// Advances the clock, and lets the worker and the timers run.
+    async fn pass(&self, ms: u64) {
+        self.clock.advance_ms(ms);
+        tokio::time::sleep(Duration::from_secs(2)).await;
+    }
+
+    async fn emit(&self, kind: &str, subject: &str, fact: &str) {
+        let data = [("account", ACCOUNT), (fact, "true")];
+        let event = Event {
+            kind: kind.to_owned(),
+            subject: subject.to_owned(),
+            data: (data.map(|(name, value)| (name.to_owned(), value.to_owned()))).into(),
+            ..Event::default()
+        };
+        self.memory.groups[1].append_event(event, self.clock.now_ms());
+        self.pass(0).await;
+    }
+
+    /// Ends a conversation of the customer `ann`, who speaks German.
+    async fn close(&self, id: &str) {
+        let summary = api::ConversationSummary {
+            conversation_id: id.to_owned(),
+            state: api::ConversationState::Closed.into(),
+            account: ACCOUNT.to_owned(),
+            customer: "ann".to_owned(),
+            language: "de".to_owned(),
+            ended_wall_ms: self.clock.now_ms(),
+            ..Default::default()
+        };
+        (self.world.0.lock().conversations).insert(id.to_owned(), summary);
+        self.emit("conversation.closed", id, "agent").await;
+    }
+
+    async fn answer(&self, id: &str, given: SurveyAnswers) -> Result<CustomerSurvey, ErrorReason> {
+        let request = v1::AnswerSurveyRequest {
+            survey_id: id.to_owned(),
+            answers: Some(given),
+            ..Default::default()
+        };
+        Ok(self.call(visitor("ann"), request).await?.survey.unwrap())
+    }
+
+    async fn enable_invitations(&self, account: &str) -> Result<(), ErrorReason> {
+        let request = v1::SetSurveySettingsRequest {
+            account: account.to_owned(),
+            settings: Some(v1::SurveySettings {
+                invitations: true,
+                invitation_interval_hours: 24,
+                follow_up_score_max: 2,
+            }),
+            ..Default::default()
+        };
+        let root = Some(STAFF.principal("root"));
+        self.call(root, request).await.map(drop)
+    }
+
+    async fn list(&self, caller: Principal, request: v1::ListSurveysRequest) -> (String, String) {
+        let page = self.call(Some(caller), request).await.unwrap();
+        let ids = Vec::from_iter(page.surveys.into_iter().map(|it| it.survey_id));
+        (ids.join(" "), page.next_page_token)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn survey_is_completed_in_steps_for_fourteen_days_and_its_score_reaches_the_engine() {
+    let it = Fixture::start();
+    it.close("c1-1").await;
+    assert_eq!(it.memory.groups[1].records().usage().records, 0);
+    it.answer("c1-1", answers([4, 0], "")).await.unwrap();
+    assert_eq!(it.world.0.lock().conversations["c1-1"].score, 4);
+
+    it.world.0.lock().is_archived = true;
+    it.close("c1-2").await;
+    it.pass(OPEN_MS - 1).await;
+    let survey = it.answer("c1-1", answers([4, 0], " Danke ")).await.unwrap();
+    assert_eq!(survey.answers, Some(answers([4, 0], "Danke")));
+    assert!(it.answer("c1-2", answers([5, 3], "")).await.unwrap().open);
+    it.pass(1).await;
+    let late = it.answer("c1-1", answers([0, 5], "")).await;
+    assert_eq!(late, Err(ErrorReason::NotAllowed));
+    let state = it.world.0.lock();
+    assert!(state.tickets.is_empty() && state.sent.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn bad_answers_and_strangers_are_refused() {
+    use ErrorReason::{FieldInvalid, NotAllowed, NotFound, ScoreOutOfRange};
+    let it = Fixture::start();
+    it.close("c1-1").await;
+    it.answer("c1-1", answers([3, 0], "Okay")).await.unwrap();
+    for (id, given, reason) in [
+        ("c1-1", answers([0, 6], ""), ScoreOutOfRange),
+        ("c1-1", answers([0, 0], " \u{200b}"), FieldInvalid),
+        ("c1-1", answers([0, 0], &"x".repeat(4_097)), FieldInvalid),
+        ("c1-1", answers([1, 1], ""), NotAllowed),
+        ("c1-1", answers([0, 1], "Other"), NotAllowed),
+        ("T0-1", answers([1, 0], ""), FieldInvalid),
+        ("c1-2", answers([1, 0], ""), NotFound),
+        (TICKET, answers([1, 0], ""), NotFound),
+    ] {
+        assert_eq!(it.answer(id, given).await, Err(reason), "{id}");
+    }
+    let get = v1::GetSurveyRequest {
+        survey_id: "c1-1".to_owned(),
+    };
+    let mut resumed = visitor("ann").unwrap();
+    resumed.conversation_id = "c1-2".to_owned();
+    for stranger in [visitor("eve"), Some(resumed)] {
+        assert_eq!(it.call(stranger, get.clone()).await, Err(NotFound));
+    }
+    let survey = it.call(visitor("ann"), get).await.unwrap().survey.unwrap();
+    assert_eq!(survey.answers, Some(answers([3, 0], "Okay")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn bad_rating_in_the_engine_creates_one_follow_up_that_receives_a_late_comment() {
+    let it = Fixture::start();
+    it.close("c1-1").await;
+    let rate = api::RateRequest {
+        conversation_id: "c1-1".to_owned(),
+        score: 2,
+        ..Default::default()
+    };
+    it.world.0.lock().rate(&rate).unwrap();
+    it.world.0.lock().is_down = true;
+    it.emit("conversation.rated", "c1-1", "score").await;
+    it.world.0.lock().is_down = false;
+    it.pass(1_000).await;
+    assert_eq!(it.world.0.lock().tickets[0].conversation_id, "c1-1");
+
+    for given in [answers([2, 1], ""), answers([0, 0], "Ask @mia")] {
+        assert!(it.answer("c1-1", given).await.unwrap().follow_up);
+        it.emit("conversation.rated", "c1-1", "score").await;
+    }
+    let state = it.world.0.lock();
+    assert_eq!((state.tickets.len(), state.comments.len()), (1, 1));
+    assert!(state.comments[0].ends_with("Ask ＠mia"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn customer_on_a_channel_receives_one_link_a_day_and_thanks_in_their_language() {
+    let it = Fixture::start();
+    let refused = it.enable_invitations("web-us").await;
+    assert_eq!(refused, Err(ErrorReason::FieldInvalid));
+    it.enable_invitations(ACCOUNT).await.unwrap();
+    let stale = it.enable_invitations(ACCOUNT).await;
+    assert_eq!(stale, Err(ErrorReason::Conflict));
+    it.close("c1-1").await;
+    it.close("c1-2").await;
+    for is_down in [true, false] {
+        it.world.0.lock().is_down = is_down;
+        it.pass(INVITATION_DELAY_MS).await;
+    }
+    let [invitation] = <[String; 1]>::try_from(it.world.0.lock().sent.clone()).unwrap();
+    let (text, token) = invitation.split_once("/survey#").unwrap();
+    assert!(text.starts_with("Wie zufrieden") && text.ends_with("https://fra.example.com"));
+
+    let answer = |token: &str| v1::AnswerLinkedSurveyRequest {
+        token: token.to_owned(),
+        answers: Some(answers([5, 0], "")),
+        ..Default::default()
+    };
+    for forged in ["", "c1-1....", &token.replacen("c1-1", "c1-2", 1)] {
+        let refused = it.call(None, answer(forged)).await;
+        assert_eq!(refused, Err(ErrorReason::Unauthenticated));
+    }
+    for _ in 0..2 {
+        it.call(None, answer(token)).await.unwrap();
+    }
+    it.pass(0).await;
+    it.pass(DAY_MS).await;
+    it.emit("conversation.abandoned", "c1-2", "").await;
+    it.emit("conversation.closed", "c1-2", "synthetic").await;
+    it.pass(INVITATION_DELAY_MS).await;
+    let sent = it.world.0.lock().sent.clone();
+    assert!(sent.len() == 2 && sent[1].starts_with("Vielen Dank"));
+
+    it.close("c1-3").await;
+    it.pass(INVITATION_DELAY_MS).await;
+    assert!(it.world.0.lock().sent[2].contains("#c1-3."));
+    it.pass(OPEN_MS).await;
+    let expired = it.call(None, answer(token)).await;
+    assert_eq!(expired, Err(ErrorReason::TokenExpired));
+}
+
+#[tokio::test(start_paused = true)]
+async fn resolved_ticket_has_a_survey_that_is_exported_and_erased_with_its_customer() {
+    let it = Fixture::start();
+    it.emit("ticket.resolved", TICKET, "internal").await;
+    let given = answers([1, 0], "Too slow");
+    let refused = it.answer(TICKET, given.clone()).await;
+    assert_eq!(refused, Err(ErrorReason::NotFound));
+    it.emit("ticket.resolved", TICKET, "").await;
+    it.answer(TICKET, given).await.unwrap();
+    it.emit("ticket.resolved", TICKET, "").await;
+    let [ticket] = <[NewTicket; 1]>::try_from(it.world.0.lock().tickets.clone()).unwrap();
+    assert!(ticket.description.ends_with("Too slow") && ticket.conversation_id.is_empty());
+
+    let data = it.context.links.personal_data.lock()[0].upgrade().unwrap();
+    let subject = DataSubject {
+        identity: ticket.customer,
+        ..DataSubject::default()
+    };
+    let exported = data.export(&subject).await.unwrap();
+    assert_eq!(exported[0].1["comment"], "Too slow");
+    data.erase(&subject).await.unwrap();
+    assert!(data.export(&subject).await.unwrap().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn supervisors_page_through_all_cells_and_see_only_their_queues() {
+    let it = Fixture::start();
+    for (at, cell) in (1..).zip([1, 2, 2, 2, 1]) {
+        let mut writes = Transaction::default();
+        writes.put(&Survey {
+            id: format!("c{cell}-{at}"),
+            score: at,
+            queue: if at == 4 { "vip" } else { "help" }.to_owned(),
+            answered_wall_ms: at.into(),
+            ..Survey::default()
+        });
+        it.context.store.commit(cell, writes).await.unwrap();
+    }
+    let mut sue = STAFF.principal("sue");
+    let mut request = v1::ListSurveysRequest {
+        page_size: 2,
+        ..Default::default()
+    };
+    for expected in ["c1-5 c2-4", "c2-3 c2-2", "c1-1"] {
+        let (ids, token) = it.list(sue.clone(), request.clone()).await;
+        assert_eq!(ids, expected);
+        request.page_token = token;
+    }
+    assert_eq!(request.page_token, "");
+
+    sue.queues = vec!["help".to_owned()];
+    for (id, expected) in [("c2-3", "c2-3"), ("c2-4", "")] {
+        request.filter.get_or_insert_default().survey_id = id.to_owned();
+        assert_eq!(it.list(sue.clone(), request.clone()).await.0, expected);
+    }
+    let summarize = v1::SummarizeSurveysRequest::default;
+    let summary = it.call(Some(sue.clone()), summarize()).await.unwrap();
+    let score = summary.score.unwrap();
+    assert_eq!(score.counts, [1, 1, 1, 0, 1]);
+    assert_eq!(score.average_hundredths, 275);
+    it.memory.groups[2].set_quorum(false);
+    let summary = it.call(Some(sue), summarize()).await.unwrap();
+    assert_eq!(summary.answered, 2);
+    assert_eq!(summary.missing_cells, ["c2"]);
+}

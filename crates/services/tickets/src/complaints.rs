@@ -1,0 +1,277 @@
+//! Escalation, problem reports, compensations and follow-up contacts.
+
+use proto_api::v1::Refusal;
+use requests::errors::{not_found, permission_denied};
+use requests::methods::Handlers;
+
+use crate::check::{self, require};
+use crate::edit::Edit;
+use crate::model::{TIER_MAX, label, not_allowed};
+use crate::stored::{Job, JobKind};
+use crate::v1::{self, CompensationState, EntryKind, FieldChange, FollowUpState, NotificationKind};
+use crate::{DAY_MS, Shared};
+
+/// Maximum number of compensations, and of follow-ups, of one ticket.
+const ITEMS_MAX: usize = 20;
+const AMOUNT_MAX: u64 = 1_000_000_000_000;
+
+pub(crate) fn declare(handlers: &mut Handlers<Shared>) {
+    /// Declares an RPC that applies a pure rule to one ticket and returns the ticket.
+    macro_rules! change {
+        ($request:ident, $response:ident, $rule:ident) => {
+            handlers.add::<v1::$request>(|service, request, call| {
+                Box::pin(async move {
+                    let target = (request.request_id.as_str(), request.ticket_id.as_str());
+                    let ticket = service.change(call, target, |edit| $rule(edit, request));
+                    Ok(v1::$response {
+                        ticket: Some(ticket.await?),
+                    })
+                })
+            });
+        };
+    }
+    change!(EscalateTicketRequest, EscalateTicketResponse, escalate);
+    change!(ReportProblemRequest, ReportProblemResponse, report);
+    change!(
+        RequestCompensationRequest,
+        RequestCompensationResponse,
+        compensate
+    );
+    change!(
+        DecideCompensationRequest,
+        DecideCompensationResponse,
+        decide
+    );
+    change!(ScheduleFollowUpRequest, ScheduleFollowUpResponse, schedule);
+    change!(CancelFollowUpRequest, CancelFollowUpResponse, cancel);
+}
+
+fn escalate(edit: &mut Edit, request: &v1::EscalateTicketRequest) -> Result<(), Refusal> {
+    check::note("reason", &request.reason)?;
+    if !edit.ticket.is_active() {
+        return Err(not_allowed(
+            "a resolved or closed ticket cannot be escalated",
+        ));
+    }
+    match request.to_supervisor {
+        true if edit.ticket.with_supervisor => {
+            return Err(not_allowed("the ticket is already with the supervisors"));
+        }
+        true => {
+            let before = edit.ticket.clone();
+            edit.ticket.with_supervisor = true;
+            edit.notify_supervisors(NotificationKind::Escalated);
+            edit.log_escalation(&before, &request.reason);
+        }
+        false if edit.ticket.tier >= TIER_MAX => {
+            return Err(not_allowed(
+                "the ticket is at the highest tier; escalate it to the supervisors",
+            ));
+        }
+        false => edit.raise_tier(&request.reason),
+    }
+    Ok(())
+}
+
+fn report(edit: &mut Edit, request: &v1::ReportProblemRequest) -> Result<(), Refusal> {
+    check::optional_note("note", &request.note)?;
+    if !edit.ticket.problem || !edit.ticket.is_active() {
+        return Err(not_allowed("only an active problem can be reported"));
+    }
+    let policy = edit.policy;
+    edit.ticket.reported_wall_ms = policy.now_ms;
+    edit.log(EntryKind::ProblemReported, &request.note);
+    edit.notify_or_supervisors(
+        NotificationKind::ProblemReported,
+        &policy.settings.product_team,
+    );
+    edit.emit("problem.reported", &[]);
+    Ok(())
+}
+
+/// Checks that a ticket can have one more compensation or follow-up, and returns its number.
+fn next_number(edit: &Edit, what: &str, count: usize) -> Result<u32, Refusal> {
+    if edit.ticket.customer.is_empty() {
+        return Err(not_allowed(format!(
+            "a ticket without a customer cannot have {what}"
+        )));
+    }
+    match count < ITEMS_MAX {
+        true => Ok(count as u32 + 1),
+        false => Err(not_allowed(format!(
+            "a ticket can have at most {ITEMS_MAX} {what}"
+        ))),
+    }
+}
+
+/// Records that a compensation or a follow-up has reached a state.
+fn log_state(edit: &mut Edit, kind: EntryKind, number: u32, state: &str, text: &str) {
+    let entry = edit.log(kind, text);
+    entry.number = number;
+    entry.changes.push(FieldChange {
+        field: "state".to_owned(),
+        from: String::new(),
+        to: label(state),
+    });
+}
+
+fn announce(edit: &mut Edit, event: &str, it: &v1::Compensation) {
+    let (number, amount) = (it.number.to_string(), it.amount_minor.to_string());
+    let state = label(it.state().as_str_name());
+    let data = [
+        ("number", &*number),
+        ("amountMinor", &amount),
+        ("currency", &it.currency),
+        ("state", &state),
+    ];
+    edit.emit(event, &data);
+}
+
+fn compensate(edit: &mut Edit, request: &v1::RequestCompensationRequest) -> Result<(), Refusal> {
+    check::note("reason", &request.reason)?;
+    let is_valid = (1..=AMOUNT_MAX).contains(&request.amount_minor);
+    require(is_valid, "amount_minor", "must be from 1 to 10^12")?;
+    edit.require_editable()?;
+    if !edit.ticket.parent_id.is_empty() {
+        // Each sub-task would otherwise have a limit of its own.
+        return Err(not_allowed(
+            "record the compensation on the sub-task's ticket",
+        ));
+    }
+    let (earlier, settings) = (&edit.ticket.compensations, &edit.policy.settings);
+    let counted = earlier
+        .iter()
+        .filter(|it| it.state() != CompensationState::Rejected);
+    let total = counted.map(|it| it.amount_minor).sum::<u64>() + request.amount_minor;
+    let state = match total > settings.compensation_limit_minor {
+        true => CompensationState::Pending,
+        false => CompensationState::Approved,
+    };
+    let new = v1::Compensation {
+        number: next_number(edit, "compensations", earlier.len())?,
+        amount_minor: request.amount_minor,
+        currency: settings.currency.clone(),
+        reason: request.reason.clone(),
+        state: state.into(),
+        requested_by: edit.actor.user.clone(),
+        decided_by: String::new(),
+        wall_ms: edit.policy.now_ms,
+    };
+    log_state(
+        edit,
+        EntryKind::Compensation,
+        new.number,
+        state.as_str_name(),
+        &new.reason,
+    );
+    announce(edit, "compensation.requested", &new);
+    match state {
+        CompensationState::Pending => edit.notify_supervisors(NotificationKind::ApprovalRequested),
+        _ => announce(edit, "compensation.decided", &new),
+    }
+    edit.ticket.compensations.push(new);
+    Ok(())
+}
+
+/// Decides a compensation. The RPC's access rule admits only supervisors and admins.
+fn decide(edit: &mut Edit, request: &v1::DecideCompensationRequest) -> Result<(), Refusal> {
+    check::optional_note("note", &request.note)?;
+    let found = (edit.ticket.compensations.iter_mut()).find(|it| it.number == request.number);
+    let found = found.ok_or_else(|| not_found("compensation", &request.number.to_string()))?;
+    if found.state() != CompensationState::Pending {
+        return Err(not_allowed("the compensation is already decided"));
+    }
+    if found.requested_by == edit.actor.user {
+        return Err(permission_denied(
+            "another supervisor must decide your own request",
+        ));
+    }
+    found.set_state(match request.approve {
+        true => CompensationState::Approved,
+        false => CompensationState::Rejected,
+    });
+    found.decided_by.clone_from(&edit.actor.user);
+    let found = found.clone();
+    log_state(
+        edit,
+        EntryKind::Compensation,
+        found.number,
+        found.state().as_str_name(),
+        &request.note,
+    );
+    announce(edit, "compensation.decided", &found);
+    edit.notify(NotificationKind::ApprovalDecided, &[found.requested_by]);
+    Ok(())
+}
+
+fn follow_up_job_id(edit: &Edit, number: u32) -> String {
+    format!("{}/follow-up/{number}", edit.ticket.ticket_id)
+}
+
+fn schedule(edit: &mut Edit, request: &v1::ScheduleFollowUpRequest) -> Result<(), Refusal> {
+    check::note("note", &request.note)?;
+    edit.require_editable()?;
+    let now_ms = edit.policy.now_ms;
+    // The caller's clock may be behind.
+    let is_valid =
+        (now_ms.saturating_sub(DAY_MS)..=now_ms + 366 * DAY_MS).contains(&request.due_wall_ms);
+    require(is_valid, "due_wall_ms", "must be within the next year")?;
+    let users = [&request.user, &edit.ticket.assignee, &edit.actor.user];
+    let user = users
+        .into_iter()
+        .find(|it| !it.is_empty())
+        .cloned()
+        .unwrap_or_default();
+    check::eligible(edit.policy, "user", &user, &edit.ticket.account)?;
+    let number = next_number(edit, "follow-ups", edit.ticket.follow_ups.len())?;
+    edit.ticket.follow_ups.push(v1::FollowUp {
+        number,
+        due_wall_ms: request.due_wall_ms,
+        user,
+        note: request.note.clone(),
+        ..v1::FollowUp::default()
+    });
+    move_follow_up(edit, number, FollowUpState::Scheduled);
+    let job = Job {
+        id: follow_up_job_id(edit, number),
+        due_wall_ms: request.due_wall_ms,
+        created_wall_ms: request.due_wall_ms,
+        number,
+        ..edit.job(JobKind::FollowUp)
+    };
+    edit.writes.put(&job);
+    Ok(())
+}
+
+fn cancel(edit: &mut Edit, request: &v1::CancelFollowUpRequest) -> Result<(), Refusal> {
+    let found = edit
+        .ticket
+        .follow_ups
+        .iter()
+        .find(|it| it.number == request.number);
+    let found = found.ok_or_else(|| not_found("follow_up", &request.number.to_string()))?;
+    if found.state() != FollowUpState::Scheduled {
+        return Err(not_allowed(
+            "the follow-up has already started or is canceled",
+        ));
+    }
+    move_follow_up(edit, request.number, FollowUpState::Canceled);
+    let job_id = follow_up_job_id(edit, request.number);
+    edit.writes.delete::<Job>(&job_id);
+    Ok(())
+}
+
+/// Sets a follow-up's state, and records it in the timeline.
+pub(crate) fn move_follow_up(edit: &mut Edit, number: u32, state: FollowUpState) {
+    if let Some(found) = (edit.ticket.follow_ups.iter_mut()).find(|it| it.number == number) {
+        found.set_state(state);
+        let note = found.note.clone();
+        log_state(
+            edit,
+            EntryKind::FollowUp,
+            number,
+            state.as_str_name(),
+            &note,
+        );
+    }
+}

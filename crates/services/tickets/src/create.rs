@@ -1,0 +1,320 @@
+//! Creates tickets for clients, rules and other services.
+
+use proto_api::v1::{ConversationSummary, ErrorReason, GetConversationRequest, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{RefusalExt as _, no_routing_config, permission_denied, refusal};
+use requests::methods::Handlers;
+use requests::{limits, normalize, validate};
+use service_kit::{Address, Entity as _, NewTicket, TicketOrigin, Tickets, principal};
+use tokio::time::timeout;
+use unicode_text::is_blank;
+
+use crate::check::{self, COMMENT_BYTES_MAX, SUBJECT_BYTES_MAX, require};
+use crate::edit::{Actor, Comment, Edit};
+use crate::model::{self, ID_NUMBERS, Policy, not_allowed, one_line, shorten};
+use crate::stored::TicketRecord;
+use crate::update::{self, ATTEMPTS_MAX, contended};
+use crate::v1::{self, NotificationKind, Ticket, TicketChanges, TicketPriority, TicketSource};
+use crate::{Service, Shared};
+
+pub(crate) fn declare(handlers: &mut Handlers<Shared>) {
+    handlers.add::<v1::CreateTicketRequest>(|service, request, call| {
+        Box::pin(create(service, request, call))
+    });
+}
+
+/// Returns the values that a ticket takes from a conversation.
+pub(crate) fn from_conversation(policy: &Policy, found: ConversationSummary) -> Ticket {
+    let mut attributes = found.attributes.into_iter();
+    let level = attributes.find(|it| it.name == policy.settings.level_attribute);
+    Ticket {
+        account: found.account,
+        customer: found.customer,
+        customer_name: found.customer_display_name,
+        language: found.language,
+        customer_level: level.map(|it| it.value).unwrap_or_default(),
+        conversation_ids: vec![found.conversation_id],
+        queue: found.queue,
+        site: found.site,
+        source: TicketSource::Conversation.into(),
+        ..Ticket::default()
+    }
+}
+
+/// Returns the values of a ticket for a customer without a conversation.
+fn from_identity(policy: &Policy, identity: &Address) -> Ticket {
+    let site = policy
+        .account(&identity.account)
+        .map(|it| it.site.to_string());
+    Ticket {
+        account: identity.account.clone(),
+        customer: identity.customer.clone(),
+        site: site.unwrap_or_default(),
+        ..Ticket::default()
+    }
+}
+
+/// Returns the cell of a requested ticket, and the values that it takes from its origin.
+async fn origin(
+    service: &Service,
+    policy: &Policy,
+    request: &v1::CreateTicketRequest,
+    call: &ForwardCall,
+) -> Result<(u32, Ticket), Refusal> {
+    let has_identity = !request.account.is_empty() || !request.customer.is_empty();
+    let (has_conversation, has_parent) = (
+        !request.conversation_id.is_empty(),
+        !request.parent_id.is_empty(),
+    );
+    let origins = [has_identity, has_conversation, has_parent, request.problem];
+    let problem = "or account with customer, or parent_id, or problem must be set, and only one";
+    require(
+        origins.iter().filter(|it| **it).count() == 1,
+        "conversation_id",
+        problem,
+    )?;
+    let (cluster, mut ticket) = (&service.context.cluster, Ticket::default());
+    if has_conversation {
+        let found = service.conversation(&request.conversation_id, call).await?;
+        let cell = cluster.cell_for_customer(&found.account, &found.customer)?;
+        return Ok((cell, from_conversation(policy, found)));
+    }
+    let cell = if has_identity {
+        let identity = Address {
+            account: request.account.clone(),
+            customer: normalize::customer(&request.customer),
+        };
+        validate::name("account", &identity.account)?;
+        validate::customer_id(&identity.customer)?;
+        if policy.routing.is_some() && policy.account(&identity.account).is_none() {
+            let message = "the channel account is not in the routing configuration";
+            return Err(
+                refusal(ErrorReason::AccountNotFound, message).with("account", &request.account)
+            );
+        }
+        ticket = from_identity(policy, &identity);
+        cluster.cell_for_customer(&identity.account, &identity.customer)?
+    } else if has_parent {
+        let (cell, parent) = service
+            .visible(&request.parent_id, principal(call)?)
+            .await?;
+        let parent = parent.value.ticket.unwrap_or_default();
+        if !parent.parent_id.is_empty() || !parent.is_active() {
+            return Err(not_allowed(
+                "only an active ticket that is not a sub-task can have sub-tasks",
+            ));
+        }
+        ticket = Ticket {
+            account: parent.account,
+            customer: parent.customer,
+            customer_name: parent.customer_name,
+            customer_level: parent.customer_level,
+            language: parent.language,
+            queue: parent.queue,
+            site: parent.site,
+            parent_id: parent.ticket_id,
+            ..ticket
+        };
+        cell
+    } else {
+        cluster.first_cell().ok_or_else(no_routing_config)?
+    };
+    ticket.set_source(TicketSource::Manual);
+    (ticket.problem, ticket.internal) = (request.problem, !has_identity);
+    Ok((cell, ticket))
+}
+
+async fn create(
+    service: &Service,
+    request: &v1::CreateTicketRequest,
+    call: &ForwardCall,
+) -> Result<v1::CreateTicketResponse, Refusal> {
+    let (caller, policy) = (principal(call)?, service.policy()?);
+    check::subject(&request.subject)?;
+    validate::name_or_empty("customer_name", &request.customer_name)?;
+    validate::name_or_empty("language", &request.language)?;
+    let changes = request.changes.clone().unwrap_or_default();
+    let changes = update::checked(service, changes, call).await?;
+    let (cell, mut ticket) = origin(service, &policy, request, call).await?;
+    ticket.subject.clone_from(&request.subject);
+    ticket.internal |= request.internal;
+    service
+        .personalize(&mut ticket, &request.customer_name, &request.language)
+        .await;
+    if !policy.shows(caller, &service.new_record(cell, &ticket)) {
+        return Err(permission_denied(
+            "you cannot create tickets for this customer",
+        ));
+    }
+    update::check_fit(&policy, &ticket, &changes)?;
+    // A form sends an empty description.
+    let description = request.description.as_ref();
+    let description = description.filter(|it| !it.text.is_empty() || !it.attachment_ids.is_empty());
+    let description = service.checked_comment(&ticket, description, false).await?;
+    let rule = || async {
+        let (record, actor) = (
+            service.new_record(cell, &ticket),
+            Actor::of(caller, &policy),
+        );
+        let mut edit = Edit::create(&policy, record, &changes, actor);
+        description.iter().for_each(|it| edit.describe(it));
+        let (writes, ticket) = edit.finish();
+        Ok((
+            writes,
+            v1::CreateTicketResponse {
+                ticket: Some(ticket),
+            },
+        ))
+    };
+    let target = (cell, request.request_id.as_str());
+    service.context.store.write(call, target, rule).await
+}
+
+/// A ticket that a rule or a service creates.
+pub(crate) struct Automatic {
+    /// Identifies the cause. A customer has one ticket for each key.
+    pub(crate) key: String,
+    pub(crate) ticket: Ticket,
+    pub(crate) changes: TicketChanges,
+    pub(crate) actor: Actor,
+    pub(crate) description: String,
+    /// True if the description is the customer's own text, which they may therefore see.
+    pub(crate) is_by_customer: bool,
+}
+
+impl Service {
+    fn new_record(&self, cell: u32, ticket: &Ticket) -> TicketRecord {
+        let number = ID_NUMBERS.start
+            + self
+                .context
+                .env
+                .random
+                .below(ID_NUMBERS.end - ID_NUMBERS.start);
+        let ticket_id = model::format_id(cell, number);
+        TicketRecord {
+            ticket: Some(Ticket {
+                ticket_id,
+                ..ticket.clone()
+            }),
+            ..TicketRecord::default()
+        }
+    }
+
+    /// Sets the name and the language that are given. The profile's language is the last resort.
+    async fn personalize(&self, ticket: &mut Ticket, name: &str, language: &str) {
+        for (value, given) in [
+            (&mut ticket.customer_name, name),
+            (&mut ticket.language, language),
+        ] {
+            if !given.is_empty() {
+                *value = one_line(given, limits::SHORT_BYTES_MAX);
+            }
+        }
+        if ticket.language.is_empty()
+            && !ticket.internal
+            && let Ok(customers) = self.context.links.customers.get()
+            && let Ok(Ok(Some(profile))) =
+                timeout(limits::CELLS_WAIT, customers.find(&ticket.identity())).await
+        {
+            ticket.language = profile.language;
+        }
+    }
+
+    /// Creates a ticket unless its customer has one with the same key, and returns its ID.
+    pub(crate) async fn create_once(&self, mut new: Automatic) -> Result<String, Refusal> {
+        let (store, cluster, ticket) =
+            (&self.context.store, &self.context.cluster, &mut new.ticket);
+        let cell = cluster.cell_for_customer(&ticket.account, &ticket.customer)?;
+        let cause = format!(
+            "k{}",
+            model::hash(&[&ticket.account, &ticket.customer, &new.key])
+        );
+        ticket.subject = one_line(&ticket.subject, SUBJECT_BYTES_MAX);
+        if is_blank(&ticket.subject) {
+            "Request".clone_into(&mut ticket.subject);
+        }
+        let description = Comment {
+            text: shorten(&new.description, COMMENT_BYTES_MAX).to_owned(),
+            is_public: new.is_by_customer && !ticket.internal,
+            attachments: Vec::new(),
+        };
+        for _ in 0..ATTEMPTS_MAX {
+            for cell in [vec![cell], cluster.previous_cells(&ticket.account)].concat() {
+                if let Some(found) = store.find::<TicketRecord>(cell, &cause).await? {
+                    return Ok(found.value.id());
+                }
+            }
+            let (policy, mut record) = (self.policy()?, self.new_record(cell, ticket));
+            record.cause.clone_from(&cause);
+            let mut edit = Edit::create(&policy, record, &new.changes, new.actor.clone());
+            if !is_blank(&description.text) {
+                if new.is_by_customer {
+                    edit.actor = Actor::customer();
+                }
+                edit.describe(&description);
+                edit.actor = new.actor.clone();
+            }
+            if ticket.source() == TicketSource::Survey {
+                edit.notify_supervisors(NotificationKind::SurveyFollowUp);
+            }
+            let (writes, created) = edit.finish();
+            if store.commit(cell, writes).await?.is_some() {
+                return Ok(created.ticket_id);
+            }
+        }
+        Err(contended())
+    }
+}
+
+#[async_trait::async_trait]
+impl Tickets for Service {
+    async fn create(&self, new: &NewTicket) -> Result<String, Refusal> {
+        validate::name("account", &new.customer.account)?;
+        validate::customer_id(&new.customer.customer)?;
+        let policy = self.policy()?;
+        let mut ticket = from_identity(&policy, &new.customer);
+        if !new.conversation_id.is_empty() {
+            let conversation_id = validate::conversation(&new.conversation_id)?.to_string();
+            ticket.conversation_ids.push(conversation_id.clone());
+            let request = GetConversationRequest { conversation_id };
+            // The conversation only adds details, so the ticket does not wait long for it.
+            let found = timeout(
+                limits::CELLS_WAIT,
+                self.context.api.call_as_system(&request),
+            )
+            .await;
+            if let Some(found) = found.ok().and_then(|it| it.ok()?.conversation) {
+                ticket = Ticket {
+                    account: ticket.account,
+                    customer: ticket.customer,
+                    ..from_conversation(&policy, found)
+                };
+            }
+        }
+        let mut changes = TicketChanges::default();
+        ticket.subject.clone_from(&new.subject);
+        match new.origin {
+            TicketOrigin::Bot => ticket.set_source(TicketSource::Bot),
+            TicketOrigin::Survey => {
+                ticket.set_source(TicketSource::Survey);
+                (ticket.internal, ticket.with_supervisor) = (true, true);
+                changes.set_priority(TicketPriority::High);
+                changes.r#type = Some("complaint".to_owned());
+                changes
+                    .r#type
+                    .take_if(|key| check::type_key(&policy, key).is_err());
+            }
+        }
+        self.personalize(&mut ticket, &new.customer_name, &new.language)
+            .await;
+        let automatic = Automatic {
+            key: format!("service/{}", new.key),
+            ticket,
+            changes,
+            actor: Actor::system(),
+            description: new.description.clone(),
+            is_by_customer: false,
+        };
+        self.create_once(automatic).await
+    }
+}

@@ -1,0 +1,130 @@
+//! The customer's own view of their tickets.
+//!
+//! Invariant: these handlers read only the index of public comments, and return only the customer
+//! messages, which have no field for staff data.
+
+use std::cmp::Reverse;
+
+use futures::future::try_join_all;
+use proto_api::v1::Refusal;
+use proto_internal::raft::v1::ForwardCall;
+use requests::methods::Handlers;
+use service_kit::{Entity as _, Scan, principal};
+
+use crate::edit::Edit;
+use crate::list::{ENTRIES_PER_PAGE, Selection, merge};
+use crate::stored::{EntryRecord, TicketRecord};
+use crate::v1::{self, ActorKind, Ticket};
+use crate::{Service, Shared};
+
+const LISTED_MAX: usize = 50;
+
+pub(crate) fn declare(handlers: &mut Handlers<Shared>) {
+    handlers.add::<v1::ListMyTicketsRequest>(|service, _, call| Box::pin(list(service, call)));
+    handlers.add::<v1::GetMyTicketRequest>(|service, request, call| {
+        Box::pin(get(service, request, call))
+    });
+    handlers.add::<v1::ReplyToMyTicketRequest>(|service, request, call| {
+        Box::pin(reply(service, request, call))
+    });
+}
+
+fn summary(ticket: &Ticket, updated_wall_ms: u64) -> v1::CustomerTicket {
+    v1::CustomerTicket {
+        ticket_id: ticket.ticket_id.clone(),
+        subject: ticket.subject.clone(),
+        status: ticket.status,
+        created_wall_ms: ticket.created_wall_ms,
+        updated_wall_ms,
+    }
+}
+
+fn show(record: &TicketRecord) -> v1::CustomerTicket {
+    summary(record.ticket(), record.public_wall_ms)
+}
+
+async fn list(service: &Service, call: &ForwardCall) -> Result<v1::ListMyTicketsResponse, Refusal> {
+    let (caller, policy, cluster) = (
+        principal(call)?,
+        service.policy()?,
+        &service.context.cluster,
+    );
+    let filter = v1::TicketFilter {
+        account: caller.account.clone(),
+        customer: caller.name.clone(),
+        ..v1::TicketFilter::default()
+    };
+    let selection = Selection::new(service, &policy, caller, filter);
+    let home = cluster.cell_for_customer(&caller.account, &caller.name)?;
+    let mut scans = Vec::new();
+    for cell in [vec![home], cluster.previous_cells(&caller.account)].concat() {
+        scans.push(selection.scan(cell, "", LISTED_MAX));
+    }
+    let (found, _) = merge(try_join_all(scans).await?, LISTED_MAX);
+    let mut tickets = Vec::from_iter(found.iter().map(show));
+    tickets.sort_by_key(|it| Reverse(it.updated_wall_ms));
+    Ok(v1::ListMyTicketsResponse { tickets })
+}
+
+async fn get(
+    service: &Service,
+    request: &v1::GetMyTicketRequest,
+    call: &ForwardCall,
+) -> Result<v1::GetMyTicketResponse, Refusal> {
+    let (cell, found) = service
+        .visible(&request.ticket_id, principal(call)?)
+        .await?;
+    let mut scan = Scan::index_key(EntryRecord::KIND, &found.value.id());
+    (scan.reverse, scan.limit) = (true, ENTRIES_PER_PAGE);
+    let page = service
+        .context
+        .store
+        .scan::<EntryRecord>(cell, scan)
+        .await?;
+    let entries = page.items.into_iter().rev().filter_map(|it| it.value.entry);
+    let comments = entries.map(|it| {
+        // A user without a display name, and an API key, would show their login name.
+        let is_login = it.actor.trim_start_matches("key:") == it.actor_name;
+        v1::CustomerComment {
+            sequence: it.sequence,
+            from_customer: it.actor_kind() == ActorKind::Customer,
+            author_name: if is_login {
+                String::new()
+            } else {
+                it.actor_name
+            },
+            text: it.text,
+            attachments: it.attachments,
+            wall_ms: it.wall_ms,
+        }
+    });
+    Ok(v1::GetMyTicketResponse {
+        ticket: Some(show(&found.value)),
+        comments: comments.collect(),
+    })
+}
+
+async fn reply(
+    service: &Service,
+    request: &v1::ReplyToMyTicketRequest,
+    call: &ForwardCall,
+) -> Result<v1::ReplyToMyTicketResponse, Refusal> {
+    let (_, found) = service
+        .visible(&request.ticket_id, principal(call)?)
+        .await?;
+    let given = v1::NewComment {
+        text: request.text.clone(),
+        public: true,
+        attachment_ids: request.attachment_ids.clone(),
+    };
+    let comment = service
+        .checked_comment(found.value.ticket(), Some(&given), false)
+        .await?;
+    let reply = |edit: &mut Edit| comment.iter().try_for_each(|it| edit.comment(it));
+    let ticket = service
+        .change(call, (&request.request_id, &request.ticket_id), reply)
+        .await?;
+    Ok(v1::ReplyToMyTicketResponse {
+        ticket: Some(summary(&ticket, ticket.updated_wall_ms)),
+    })
+}

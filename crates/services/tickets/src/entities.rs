@@ -1,0 +1,266 @@
+//! The stored records: their keys, timers and retention.
+//!
+//! A ticket has one index key for each *dimension* that it belongs to, such as its assignee or a
+//! tag. The key continues with the status and a *position* that sorts across cells, so a view is a
+//! merge of a few short range scans.
+//!
+//! Invariant: the IDs of a ticket's entries, notifications and outgoing messages start with
+//! [`parts_prefix`], so that they can be deleted with it.
+
+use std::sync::LazyLock;
+
+use service_kit::{Address, Entity};
+
+use crate::stored::{
+    Audience, EntryRecord, Job, Notification, Notified, Outgoing, SavedViews, SettingsRecord,
+    TicketRecord,
+};
+use crate::v1::{Ticket, TicketSource, TicketStatus};
+use crate::{DAY_MS, model};
+
+pub(crate) const SETTINGS_ID: &str = "settings";
+/// The index prefix of the notifications for all supervisors.
+pub(crate) const SUPERVISORS_PREFIX: &str = "supervisors\t";
+/// How long a message on an external channel counts as a reply to a notification.
+pub(crate) const REPLY_WINDOW_MS: u64 = 7 * DAY_MS;
+/// The largest time that fits a position.
+const TIME_MAX: u64 = 9_999_999_999_999;
+
+/// A set of tickets that has its own index range.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Dimension<'a> {
+    All,
+    /// The tickets whose SLA clock runs. Their positions sort by deadline.
+    Due,
+    Problems,
+    Breached,
+    Escalated,
+    AwaitingApproval,
+    Assignee(&'a str),
+    Customer(&'a str),
+    Parent(&'a str),
+    Problem(&'a str),
+    Tag(&'a str),
+    /// Only active tickets have this one, which saves memory.
+    Department(&'a str),
+    /// Only active tickets have this one.
+    Type(&'a str),
+}
+
+impl Dimension<'_> {
+    /// Returns the prefix of the keys of all statuses. Values contain no control characters.
+    pub(crate) fn prefix(self) -> String {
+        let (letter, value) = match self {
+            Self::All => ('a', ""),
+            Self::Due => ('w', ""),
+            Self::Problems => ('q', ""),
+            Self::Breached => ('b', ""),
+            Self::Escalated => ('e', ""),
+            Self::AwaitingApproval => ('m', ""),
+            Self::Assignee(user) => ('u', user),
+            Self::Customer(key) => ('c', key),
+            Self::Parent(id) => ('s', id),
+            Self::Problem(id) => ('p', id),
+            Self::Tag(tag) => ('t', tag),
+            Self::Department(key) => ('d', key),
+            Self::Type(key) => ('y', key),
+        };
+        format!("{letter}{value}\t")
+    }
+
+    /// Returns the prefix of the keys of one status, which the position follows.
+    pub(crate) fn status_prefix(self, status: TicketStatus) -> String {
+        format!("{}{}", self.prefix(), status as i32)
+    }
+
+    /// Returns a ticket's position. Lists show the highest first.
+    pub(crate) fn position(self, ticket: &Ticket) -> String {
+        let time = match self {
+            Self::Due => TIME_MAX.saturating_sub(ticket.deadline_ms()),
+            _ => ticket.updated_wall_ms,
+        };
+        format!("{time:013}{}", ticket.ticket_id)
+    }
+}
+
+/// Returns the hash that stands for an identity in keys.
+pub(crate) fn customer_key(identity: &Address) -> String {
+    model::hash(&[&identity.account, &identity.customer])
+}
+
+pub(crate) fn parts_prefix(ticket_id: &str) -> String {
+    format!("{ticket_id}/")
+}
+
+pub(crate) fn part_id(ticket_id: &str, sequence: u32) -> String {
+    format!("{ticket_id}/{sequence:010}")
+}
+
+/// Returns the index prefix of a user's notifications.
+pub(crate) fn user_prefix(user: &str) -> String {
+    format!("user/{user}\t")
+}
+
+impl TicketRecord {
+    pub(crate) fn ticket(&self) -> &Ticket {
+        static EMPTY: LazyLock<Ticket> = LazyLock::new(Ticket::default);
+        self.ticket.as_ref().unwrap_or(&EMPTY)
+    }
+
+    pub(crate) fn audience(&self) -> Audience {
+        let ticket = self.ticket();
+        Audience {
+            account: ticket.account.clone(),
+            queue: ticket.queue.clone(),
+            site: ticket.site.clone(),
+            department: ticket.department.clone(),
+            for_supervisors: ticket.source() == TicketSource::Survey,
+            involved: [&self.involved[..], std::slice::from_ref(&ticket.assignee)].concat(),
+        }
+    }
+}
+
+impl Entity for TicketRecord {
+    const KIND: &'static str = "ticket";
+
+    fn id(&self) -> String {
+        self.ticket().ticket_id.clone()
+    }
+
+    fn index_keys(&self) -> Vec<String> {
+        use Dimension::*;
+        let it = self.ticket();
+        let customer = customer_key(&it.identity());
+        let optional = [
+            (it.deadline_ms() != 0, Due),
+            (it.problem, Problems),
+            (it.is_breached(), Breached),
+            (it.is_escalated(), Escalated),
+            (it.awaits_approval(), AwaitingApproval),
+            (!it.customer.is_empty(), Customer(&customer)),
+            (!it.parent_id.is_empty(), Parent(&it.parent_id)),
+            (!it.problem_id.is_empty(), Problem(&it.problem_id)),
+            (it.is_active(), Department(&it.department)),
+            (it.is_active(), Type(&it.r#type)),
+        ];
+        let optional = optional.into_iter().filter(|it| it.0).map(|it| it.1);
+        let tags = it.tags.iter().map(|tag| Tag(tag));
+        let all = [All, Assignee(&it.assignee)].into_iter();
+        (all.chain(optional).chain(tags))
+            .map(|dimension| dimension.status_prefix(it.status()) + &dimension.position(it))
+            .collect()
+    }
+
+    fn unique_keys(&self) -> Vec<String> {
+        Vec::from_iter((!self.cause.is_empty()).then(|| self.cause.clone()))
+    }
+
+    fn due_at_ms(&self) -> u64 {
+        self.due_wall_ms
+    }
+}
+
+impl Entity for EntryRecord {
+    const KIND: &'static str = "ticket_entry";
+
+    fn id(&self) -> String {
+        let sequence = self.entry.as_ref().map_or(0, |entry| entry.sequence);
+        part_id(&self.ticket_id, sequence)
+    }
+
+    /// Only public comments have an index key, which is the ticket's ID.
+    fn index_keys(&self) -> Vec<String> {
+        let is_public = self.entry.as_ref().is_some_and(|entry| entry.public);
+        Vec::from_iter(is_public.then(|| self.ticket_id.clone()))
+    }
+}
+
+impl Notification {
+    fn wall_ms(&self) -> u64 {
+        self.notification.as_ref().map_or(0, |it| it.wall_ms)
+    }
+}
+
+impl Entity for Notification {
+    const KIND: &'static str = "ticket_notification";
+
+    fn id(&self) -> String {
+        let content = self.notification.as_ref();
+        content.map_or_else(String::new, |it| it.notification_id.clone())
+    }
+
+    fn index_keys(&self) -> Vec<String> {
+        let users = self.users.iter().map(|user| user_prefix(user));
+        let supervisors = self.to_supervisors.then(|| SUPERVISORS_PREFIX.to_owned());
+        (users.chain(supervisors))
+            .map(|prefix| format!("{prefix}{:013}", self.wall_ms()))
+            .collect()
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        self.wall_ms() + 30 * DAY_MS
+    }
+}
+
+impl Entity for Outgoing {
+    const KIND: &'static str = "ticket_outgoing";
+    const RESERVED: bool = true;
+
+    fn id(&self) -> String {
+        part_id(&self.ticket_id, self.sequence)
+    }
+
+    fn due_at_ms(&self) -> u64 {
+        self.due_wall_ms
+    }
+}
+
+impl Entity for Notified {
+    const KIND: &'static str = "ticket_notified";
+    const RESERVED: bool = true;
+
+    fn id(&self) -> String {
+        self.customer_key.clone()
+    }
+
+    fn index_keys(&self) -> Vec<String> {
+        vec![self.account.clone()]
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        self.wall_ms + REPLY_WINDOW_MS
+    }
+}
+
+impl Entity for Job {
+    const KIND: &'static str = "ticket_job";
+    const RESERVED: bool = true;
+
+    fn id(&self) -> String {
+        self.id.clone()
+    }
+
+    fn due_at_ms(&self) -> u64 {
+        self.due_wall_ms
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        self.created_wall_ms + 30 * DAY_MS
+    }
+}
+
+impl Entity for SettingsRecord {
+    const KIND: &'static str = "ticket_settings";
+
+    fn id(&self) -> String {
+        SETTINGS_ID.to_owned()
+    }
+}
+
+impl Entity for SavedViews {
+    const KIND: &'static str = "ticket_views";
+
+    fn id(&self) -> String {
+        self.owner.clone()
+    }
+}

@@ -1,0 +1,227 @@
+//! The files of comments. They belong to the ticket's customer, as those of conversations do.
+//!
+//! An upload path is `/ticket-files/` and then, in Base64, the key's ID, an HMAC and the grant.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Response};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use prost::Message as _;
+use proto_api::v1::{Attachment, ErrorReason, Refusal, Role};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{
+    REASON_HEADER, exhausted, field_invalid, not_found, permission_denied, reason_text, refusal,
+};
+use requests::methods::Handlers;
+use requests::validate;
+use ring::{digest, hmac};
+use serde_json::json;
+use service_kit::{Address, Entity as _, principal};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use crate::check::{count, require};
+use crate::entities::part_id;
+use crate::model::not_allowed;
+use crate::stored::{EntryRecord, UploadGrant};
+use crate::v1::{self, Ticket, TicketAttachment};
+use crate::{DAY_MS, MINUTE_MS, Service, Shared};
+
+const PREFIX: &str = "/ticket-files/";
+const PURPOSE: &str = "ticket upload";
+const PATH_MS: u64 = 10 * MINUTE_MS;
+const FILES_MAX: usize = 10;
+/// How long a ticket may stay active without losing a file before its retention ends.
+const ACTIVE_DAYS: u64 = 365;
+/// The number of uploads that a node holds in memory.
+const UPLOADS_MAX: usize = 8;
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(120);
+
+pub(crate) fn declare(handlers: &mut Handlers<Shared>) {
+    handlers.add::<v1::CreateTicketUploadRequest>(|service, request, call| {
+        Box::pin(create_upload(service, request, call))
+    });
+    handlers.add::<v1::GetTicketDownloadRequest>(|service, request, call| {
+        Box::pin(get_download(service, request, call))
+    });
+}
+
+pub(crate) fn router(service: Shared) -> Router {
+    let router = Router::new().route("/ticket-files/{token}", axum::routing::put(upload));
+    router.with_state((service, Arc::new(Semaphore::new(UPLOADS_MAX))))
+}
+
+fn owner(ticket: &Ticket) -> Result<Address, Refusal> {
+    match ticket.customer.is_empty() {
+        true => Err(not_allowed("a ticket without a customer cannot have files")),
+        false => Ok(ticket.identity()),
+    }
+}
+
+impl Service {
+    /// Keeps the customer's files with these IDs for as long as the ticket, and describes them.
+    pub(crate) async fn keep_files(
+        &self,
+        ticket: &Ticket,
+        ids: &[String],
+    ) -> Result<Vec<TicketAttachment>, Refusal> {
+        count("attachment_ids", ids.len(), FILES_MAX)?;
+        let (mut kept, mut seen) = (Vec::new(), BTreeSet::new());
+        for id in ids {
+            let is_id = id.len() == 64 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+            require(
+                is_id && seen.insert(id),
+                "attachment_ids",
+                "must be distinct IDs of files",
+            )?;
+            let days = ACTIVE_DAYS + u64::from(self.policy()?.settings.retention_days);
+            let (files, owner) = (self.context.links.kept_files.get()?, owner(ticket)?);
+            let file = files
+                .keep(&owner, id, self.now_ms() + days * DAY_MS)
+                .await?;
+            kept.push(TicketAttachment {
+                id: file.id,
+                name: file.name,
+                content_type: file.content_type,
+                size_bytes: file.size_bytes,
+            });
+        }
+        Ok(kept)
+    }
+
+    /// Returns the grant in an upload path, unless it is forged or has expired.
+    fn verify(&self, path: &str) -> Option<UploadGrant> {
+        let token = URL_SAFE_NO_PAD.decode(path.strip_prefix(PREFIX)?).ok()?;
+        let (key_id, rest) = token.split_first_chunk()?;
+        let (tag, payload) = rest.split_at_checked(digest::SHA256_OUTPUT_LEN)?;
+        let key = self
+            .context
+            .keyring
+            .derive(keyring::KeyId::from_be_bytes(*key_id), PURPOSE)?;
+        hmac::verify(&hmac::Key::new(hmac::HMAC_SHA256, &key), payload, tag).ok()?;
+        UploadGrant::decode(payload)
+            .ok()
+            .filter(|grant| self.now_ms() < grant.expires_wall_ms)
+    }
+}
+
+async fn create_upload(
+    service: &Service,
+    request: &v1::CreateTicketUploadRequest,
+    call: &ForwardCall,
+) -> Result<v1::CreateTicketUploadResponse, Refusal> {
+    validate::max_bytes("name", &request.name, 255)?;
+    require(!request.name.is_empty(), "name", "is required")?;
+    let (_, found) = service
+        .visible(&request.ticket_id, principal(call)?)
+        .await?;
+    owner(found.value.ticket())?;
+    let limit = service.context.links.files.get()?.size_bytes_max();
+    if request.size_bytes > limit {
+        let message = format!("the file exceeds the limit of {limit} bytes");
+        return Err(refusal(ErrorReason::MessageTooLarge, message));
+    }
+    let grant = UploadGrant {
+        ticket_id: found.value.id(),
+        name: request.name.clone(),
+        size_bytes: request.size_bytes,
+        expires_wall_ms: service.now_ms() + PATH_MS,
+    };
+    let ((key_id, key), payload) = (
+        service.context.keyring.derive_active(PURPOSE),
+        grant.encode_to_vec(),
+    );
+    let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), &payload);
+    let token = [&key_id.to_be_bytes(), tag.as_ref(), &payload].concat();
+    let path = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(token));
+    Ok(v1::CreateTicketUploadResponse { path })
+}
+
+async fn store(
+    service: &Service,
+    uploads: &Semaphore,
+    request: Request,
+) -> Result<Attachment, Refusal> {
+    let grant = service.verify(request.uri().path());
+    let grant = grant.ok_or_else(|| permission_denied("the path is invalid or has expired"))?;
+    let permit = timeout(Duration::from_secs(10), uploads.acquire()).await;
+    let _permit = permit.map_err(|_| exhausted("uploads", UPLOADS_MAX))?;
+    let size = grant.size_bytes as usize;
+    let bytes = timeout(
+        UPLOAD_TIMEOUT,
+        axum::body::to_bytes(request.into_body(), size),
+    )
+    .await;
+    let late = |_| {
+        refusal(
+            ErrorReason::RequestTimeout,
+            "the file did not arrive in time",
+        )
+    };
+    let bytes = bytes
+        .map_err(late)?
+        .ok()
+        .filter(|bytes| bytes.len() == size);
+    let bytes = bytes.ok_or_else(|| field_invalid("size_bytes", "differs from the body's size"))?;
+    let owner = owner(service.read(&grant.ticket_id).await?.1.value.ticket())?;
+    let files = service.context.links.files.get()?;
+    files.put(&owner, &grant.name, bytes).await
+}
+
+async fn upload(
+    State((service, uploads)): State<(Shared, Arc<Semaphore>)>,
+    request: Request,
+) -> Response {
+    let headers = [
+        ("content-type", "application/json"),
+        ("cache-control", "no-store"),
+    ];
+    let refused = match store(&service, &uploads, request).await {
+        Ok(file) => {
+            let body = json!({
+                "id": file.id, "name": file.name, "contentType": file.content_type,
+                "sizeBytes": file.size_bytes.to_string(),
+            });
+            return (headers, body.to_string()).into_response();
+        }
+        Err(refused) => refused,
+    };
+    let (status, code) = match refused.reason() {
+        _ if refused.retry_after_ms > 0 => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
+        ErrorReason::PermissionDenied => (StatusCode::FORBIDDEN, "permission_denied"),
+        _ => (StatusCode::BAD_REQUEST, "invalid_argument"),
+    };
+    let reason = reason_text(refused.reason());
+    let body = json!({ "code": code, "message": refused.message, "reason": reason, "metadata": refused.metadata });
+    (status, headers, [(REASON_HEADER, reason)], body.to_string()).into_response()
+}
+
+async fn get_download(
+    service: &Service,
+    request: &v1::GetTicketDownloadRequest,
+    call: &ForwardCall,
+) -> Result<v1::GetTicketDownloadResponse, Refusal> {
+    let (caller, id) = (principal(call)?, &request.attachment_id);
+    validate::name("attachment_id", id)?;
+    let (cell, found) = service.visible(&request.ticket_id, caller).await?;
+    let entry_id = part_id(&found.value.id(), request.sequence);
+    let entry = service
+        .context
+        .store
+        .get::<EntryRecord>(cell, &entry_id)
+        .await?;
+    let entry = entry.and_then(|it| it.value.entry).unwrap_or_default();
+    let is_visible = entry.public || caller.role() != Role::Customer;
+    if !is_visible || entry.attachments.iter().all(|file| file.id != *id) {
+        return Err(not_found("attachment", id));
+    }
+    let files = service.context.links.files.get()?;
+    let url = files.url(&found.value.ticket().identity(), id, PATH_MS)?;
+    Ok(v1::GetTicketDownloadResponse { url })
+}

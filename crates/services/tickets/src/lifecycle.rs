@@ -1,0 +1,163 @@
+//! A ticket's timer, which takes SLA steps, closes and deletes it, and its export and erasure.
+
+use proto_api::v1::Refusal;
+use records::Record;
+use serde_json::{Value, json};
+use service_kit::{DataSubject, Entity, Order, PersonalData, Scan, Stored, Timer, Transaction};
+
+use crate::edit::{Actor, Edit};
+use crate::entities::{Dimension, customer_key, parts_prefix};
+use crate::model::label;
+use crate::stored::{EntryRecord, Notification, Notified, Outgoing, TicketRecord};
+use crate::v1::TicketStatus;
+use crate::{Service, Shared};
+
+pub(crate) struct Lifecycle(pub(crate) Shared);
+
+#[async_trait::async_trait]
+impl Timer for Lifecycle {
+    fn kind(&self) -> &'static str {
+        TicketRecord::KIND
+    }
+
+    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
+        let (due, policy) = (Stored::<TicketRecord>::decode(due)?, self.0.policy()?);
+        let status = due.value.ticket().status();
+        if status == TicketStatus::Closed {
+            return self.0.delete(cell, &due).await;
+        }
+        let mut edit = Edit::new(&policy, due, Actor::system());
+        if status == TicketStatus::Resolved {
+            edit.move_to(TicketStatus::Closed);
+        }
+        let (mut writes, _) = edit.finish();
+        // A full store must not stop escalations, or the closing that leads to deletion.
+        writes.use_reserve();
+        self.0.context.store.commit(cell, writes).await.map(drop)
+    }
+}
+
+fn parts<E: Entity>(ticket_id: &str) -> Scan {
+    Scan::prefix(E::KIND, Order::Id, &parts_prefix(ticket_id))
+}
+
+fn tickets_of(subject: &DataSubject) -> Scan {
+    let prefix = Dimension::Customer(&customer_key(&subject.identity)).prefix();
+    Scan::prefix(TicketRecord::KIND, Order::IndexKey, &prefix)
+}
+
+impl Service {
+    /// Reads every page of a scan.
+    async fn scan_all<E: Entity>(
+        &self,
+        cell: u32,
+        mut scan: Scan,
+    ) -> Result<Vec<Stored<E>>, Refusal> {
+        let mut found = Vec::new();
+        loop {
+            let page = self.context.store.scan(cell, scan.clone()).await?;
+            found.extend(page.items);
+            if page.next_cursor.is_empty() {
+                return Ok(found);
+            }
+            scan.cursor = page.next_cursor;
+        }
+    }
+
+    async fn delete_parts<E: Entity>(
+        &self,
+        cell: u32,
+        id: &str,
+        last: &mut Transaction,
+    ) -> Result<(), Refusal> {
+        for part in self.scan_all::<E>(cell, parts::<E>(id)).await? {
+            last.delete::<E>(&part.value.id());
+            if last.bytes() > records::limits::TXN_BYTES_MAX / 2 {
+                self.context
+                    .store
+                    .commit(cell, std::mem::take(last))
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes a ticket with its parts, unless it has changed. The ticket goes last, so that an
+    /// interrupted deletion is found again.
+    async fn delete(&self, cell: u32, found: &Stored<TicketRecord>) -> Result<(), Refusal> {
+        let (id, mut writes) = (found.value.id(), Transaction::default());
+        self.delete_parts::<Outgoing>(cell, &id, &mut writes)
+            .await?;
+        self.delete_parts::<Notification>(cell, &id, &mut writes)
+            .await?;
+        self.delete_parts::<EntryRecord>(cell, &id, &mut writes)
+            .await?;
+        writes.require_unchanged(found).delete::<TicketRecord>(&id);
+        self.context.store.commit(cell, writes).await.map(drop)
+    }
+}
+
+fn to_json(record: &TicketRecord, entries: Vec<Stored<EntryRecord>>) -> Value {
+    let it = record.ticket();
+    let entries = entries
+        .into_iter()
+        .filter_map(|it| it.value.entry)
+        .map(|it| {
+            let changes = it.changes.iter().map(|it| [&it.field, &it.from, &it.to]);
+            json!({
+                "wallMs": it.wall_ms, "kind": it.kind().as_str_name(), "public": it.public,
+                "author": label(it.actor_kind().as_str_name()), "text": it.text,
+                "changes": Vec::from_iter(changes),
+                "attachments": Vec::from_iter(it.attachments.iter().map(|file| &file.name)),
+            })
+        });
+    let compensations = it.compensations.iter().map(|it| {
+        let state = label(it.state().as_str_name());
+        json!({ "amountMinor": it.amount_minor, "currency": it.currency, "state": state })
+    });
+    json!({
+        "ticketId": it.ticket_id, "subject": it.subject, "customerName": it.customer_name,
+        "customerLevel": it.customer_level, "language": it.language, "type": it.r#type,
+        "status": label(it.status().as_str_name()), "tags": it.tags, "fields": it.fields,
+        "conversationIds": it.conversation_ids, "createdWallMs": it.created_wall_ms,
+        "compensations": Vec::from_iter(compensations), "timeline": Vec::from_iter(entries),
+    })
+}
+
+#[async_trait::async_trait]
+impl PersonalData for Service {
+    async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
+        let mut exported = Vec::new();
+        for cell in self.cells() {
+            for found in self
+                .scan_all::<TicketRecord>(cell, tickets_of(subject))
+                .await?
+            {
+                let entries = self
+                    .scan_all(cell, parts::<EntryRecord>(&found.value.id()))
+                    .await?;
+                exported.push((TicketRecord::KIND, to_json(&found.value, entries)));
+            }
+        }
+        Ok(exported)
+    }
+
+    async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
+        let (store, key) = (&self.context.store, customer_key(&subject.identity));
+        let first = Scan {
+            limit: 1,
+            ..tickets_of(subject)
+        };
+        for cell in self.cells() {
+            while let Some(found) = store.scan(cell, first.clone()).await?.items.pop() {
+                self.delete(cell, &found).await?;
+            }
+            if store.get::<Notified>(cell, &key).await?.is_some() {
+                let mut writes = Transaction::default();
+                writes.delete::<Notified>(&key);
+                store.commit(cell, writes).await?;
+            }
+        }
+        Ok(())
+    }
+}

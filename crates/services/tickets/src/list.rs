@@ -1,0 +1,398 @@
+//! Reads, lists and searches tickets.
+//!
+//! A list scans one index range per cell and status, and merges them by position. Each scan is
+//! bounded, so its cost does not depend on the number of tickets. The page token is a position.
+
+use std::collections::BTreeSet;
+
+use futures::future::{try_join, try_join_all};
+use proto_api::v1::{Principal, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use records::Record;
+use requests::methods::Handlers;
+use requests::{normalize, validate};
+use service_kit::{
+    Address, Entity, Order, Scan, SearchDocument, SearchQuery, SearchSource, Stored, principal,
+};
+
+use crate::check::{self, require};
+use crate::entities::{Dimension, customer_key, part_id, parts_prefix};
+use crate::model::{self, ACTIVE, Policy, allows, user_of};
+use crate::stored::{EntryRecord, TicketRecord};
+use crate::v1::{self, EntryKind, Ticket, TicketFilter, TicketStatus};
+use crate::{Service, Shared, views};
+
+pub(crate) const ENTRIES_PER_PAGE: u32 = 200;
+const PAGE_SIZE_MAX: usize = 100;
+const PAGE_SIZE_DEFAULT: usize = 50;
+/// The number of times that a range is read to fill one page of a selective filter.
+const READS_PER_RANGE: usize = 4;
+/// The number of tickets in each read after the first.
+const READ_SIZE: u32 = 250;
+/// The number of hits per cell that a search examines.
+const HITS_MAX: usize = 200;
+const INDEX: &str = "tickets";
+
+pub(crate) fn declare(handlers: &mut Handlers<Shared>) {
+    handlers.add::<v1::GetTicketRequest>(|service, request, call| {
+        Box::pin(get(service, request, call))
+    });
+    handlers.add::<v1::ListTicketsRequest>(|service, request, call| {
+        Box::pin(list(service, request, call))
+    });
+}
+
+/// Validates and normalizes a filter.
+pub(crate) fn check_filter(filter: &mut TicketFilter) -> Result<(), Refusal> {
+    check::conditions(&mut filter.conditions)?;
+    validate::name_or_empty("assignee", filter.assignee())?;
+    validate::max_bytes("query", &filter.query, 256)?;
+    if !filter.account.is_empty() || !filter.customer.is_empty() {
+        filter.customer = normalize::customer(&filter.customer);
+        validate::name("account", &filter.account)?;
+        validate::customer_id(&filter.customer)?;
+    }
+    if !filter.problem_id.is_empty() {
+        filter.problem_id = model::parse_id(&filter.problem_id)?.1;
+    }
+    Ok(())
+}
+
+/// The tickets that pass a filter and that a caller may see.
+pub(crate) struct Selection<'a> {
+    service: &'a Service,
+    policy: &'a Policy,
+    caller: &'a Principal,
+    filter: TicketFilter,
+    /// The caller's user name.
+    user: String,
+    /// The key of the filter's customer, or empty.
+    customer: String,
+    /// Selects only this ticket's sub-tasks, unless it is empty.
+    parent_id: String,
+}
+
+/// The start of one index range.
+#[derive(Default)]
+pub(crate) struct Range {
+    /// The selected tickets with their positions.
+    found: Vec<(String, TicketRecord)>,
+    /// The last position that was read if more follow, and otherwise empty.
+    frontier: String,
+}
+
+/// Merges ranges into one page, and returns it with the next page's token.
+pub(crate) fn merge(ranges: Vec<Vec<Range>>, size: usize) -> (Vec<TicketRecord>, String) {
+    let ranges = Vec::from_iter(ranges.into_iter().flatten());
+    // Below the highest frontier, a range may have tickets that were not read.
+    let frontiers = ranges.iter().map(|range| range.frontier.clone());
+    let mut token = frontiers.max().unwrap_or_default();
+    let mut found = Vec::from_iter(ranges.into_iter().flat_map(|range| range.found));
+    found.sort_by(|a, b| b.0.cmp(&a.0));
+    // A ticket that changes between two scans can be in both.
+    let mut seen = BTreeSet::new();
+    found.retain(|(position, record)| *position >= token && seen.insert(record.id()));
+    if found.len() > size {
+        found.truncate(size);
+        token = found.last().map(|it| it.0.clone()).unwrap_or_default();
+    }
+    (found.into_iter().map(|it| it.1).collect(), token)
+}
+
+pub(crate) fn tickets(records: Vec<TicketRecord>) -> Vec<Ticket> {
+    records.into_iter().filter_map(|it| it.ticket).collect()
+}
+
+impl<'a> Selection<'a> {
+    pub(crate) fn new(
+        service: &'a Service,
+        policy: &'a Policy,
+        caller: &'a Principal,
+        filter: TicketFilter,
+    ) -> Self {
+        let identity = (!filter.customer.is_empty()).then(|| Address {
+            account: filter.account.clone(),
+            customer: filter.customer.clone(),
+        });
+        Self {
+            service,
+            policy,
+            caller,
+            filter,
+            user: user_of(caller),
+            customer: identity.as_ref().map(customer_key).unwrap_or_default(),
+            parent_id: String::new(),
+        }
+    }
+
+    fn contains(&self, record: &TicketRecord) -> bool {
+        let (filter, it) = (&self.filter, record.ticket());
+        let is = |wanted: &str, value: &str| wanted.is_empty() || wanted == value;
+        it.meets(&filter.conditions)
+            && filter
+                .assignee
+                .as_ref()
+                .is_none_or(|user| *user == it.assignee)
+            && (!filter.mine || it.assignee == self.user)
+            && is(&filter.account, &it.account)
+            && is(&filter.customer, &it.customer)
+            && is(&filter.problem_id, &it.problem_id)
+            && is(&self.parent_id, &it.parent_id)
+            && (!filter.problems || it.problem)
+            && (!filter.breached || it.is_breached())
+            && (!filter.escalated || it.is_escalated())
+            && (!filter.awaiting_approval || it.awaits_approval())
+            && (!filter.by_due_time || it.deadline_ms() != 0)
+            && self.policy.shows(self.caller, record)
+    }
+
+    /// Returns the narrowest dimension that contains all selected tickets of a status.
+    fn dimension(&self, status: TicketStatus) -> Dimension<'_> {
+        fn only(list: Option<&Vec<String>>) -> Option<&str> {
+            list.filter(|list| list.len() == 1)?
+                .first()
+                .map(String::as_str)
+        }
+        let (filter, conditions) = (&self.filter, self.filter.conditions.as_ref());
+        let if_active = conditions.filter(|_| ACTIVE.contains(&status));
+        let candidates = [
+            filter.by_due_time.then_some(Dimension::Due),
+            (!self.parent_id.is_empty()).then_some(Dimension::Parent(&self.parent_id)),
+            (!self.customer.is_empty()).then_some(Dimension::Customer(&self.customer)),
+            (!filter.problem_id.is_empty()).then_some(Dimension::Problem(&filter.problem_id)),
+            filter
+                .awaiting_approval
+                .then_some(Dimension::AwaitingApproval),
+            filter.problems.then_some(Dimension::Problems),
+            filter.mine.then_some(Dimension::Assignee(&self.user)),
+            filter.assignee.as_deref().map(Dimension::Assignee),
+            filter.escalated.then_some(Dimension::Escalated),
+            filter.breached.then_some(Dimension::Breached),
+            only(conditions.map(|it| &it.tags)).map(Dimension::Tag),
+            only(if_active.map(|it| &it.departments)).map(Dimension::Department),
+            only(if_active.map(|it| &it.types)).map(Dimension::Type),
+        ];
+        candidates
+            .into_iter()
+            .flatten()
+            .next()
+            .unwrap_or(Dimension::All)
+    }
+
+    /// Reads up to `size` tickets of each status in one cell, from below the position `token`.
+    pub(crate) async fn scan(
+        &self,
+        cell: u32,
+        token: &str,
+        size: usize,
+    ) -> Result<Vec<Range>, Refusal> {
+        let wanted = self
+            .filter
+            .conditions
+            .as_ref()
+            .map_or(&[][..], |it| &it.statuses);
+        let mut ranges = Vec::new();
+        for status in [&ACTIVE[..], &[TicketStatus::Resolved, TicketStatus::Closed]].concat() {
+            if allows(wanted, &status.into()) {
+                ranges.push(self.scan_range(cell, status, token, size));
+            }
+        }
+        try_join_all(ranges).await
+    }
+
+    async fn scan_range(
+        &self,
+        cell: u32,
+        status: TicketStatus,
+        token: &str,
+        size: usize,
+    ) -> Result<Range, Refusal> {
+        let dimension = self.dimension(status);
+        let prefix = dimension.status_prefix(status);
+        let mut scan = Scan::prefix(TicketRecord::KIND, Order::IndexKey, &prefix);
+        (scan.reverse, scan.limit) = (true, size as u32);
+        if !token.is_empty() {
+            scan.end = prefix + token;
+        }
+        let (store, mut range) = (&self.service.context.store, Range::default());
+        for _ in 0..READS_PER_RANGE {
+            let page = store.scan::<TicketRecord>(cell, scan.clone()).await?;
+            let last = page.items.last().filter(|_| !page.next_cursor.is_empty());
+            range.frontier =
+                last.map_or_else(String::new, |it| dimension.position(it.value.ticket()));
+            let selected = page.items.into_iter().filter(|it| self.contains(&it.value));
+            (range.found)
+                .extend(selected.map(|it| (dimension.position(it.value.ticket()), it.value)));
+            if range.frontier.is_empty() || range.found.len() >= size {
+                break;
+            }
+            (scan.cursor, scan.limit) = (page.next_cursor, READ_SIZE);
+        }
+        Ok(range)
+    }
+
+    pub(crate) fn is_search(&self) -> bool {
+        !self.filter.query.trim().is_empty()
+    }
+
+    /// Returns about `size` of the best matches in one cell, with their scores.
+    pub(crate) async fn search(
+        &self,
+        cell: u32,
+        size: usize,
+    ) -> Result<Vec<(f32, TicketRecord)>, Refusal> {
+        let context = &self.service.context;
+        let hits = match model::parse_id(&self.filter.query) {
+            Ok((_, id)) => vec![(f32::MAX, id)],
+            Err(_) => {
+                let customer =
+                    (!self.customer.is_empty()).then(|| vec![customer_term(&self.customer)]);
+                let query = SearchQuery {
+                    index: INDEX.to_owned(),
+                    text: self.filter.query.clone(),
+                    filters: Vec::from_iter(customer),
+                    limit: HITS_MAX,
+                };
+                let hits = context.links.search.get()?.query(cell, &query).await?;
+                hits.into_iter().map(|hit| (hit.score, hit.id)).collect()
+            }
+        };
+        let mut found = Vec::new();
+        for hits in hits.chunks(size.max(PAGE_SIZE_DEFAULT)) {
+            let mut reads = Vec::new();
+            for (_, id) in hits {
+                reads.push(context.store.get::<TicketRecord>(cell, id));
+            }
+            for (hit, read) in hits.iter().zip(try_join_all(reads).await?) {
+                found.extend(
+                    read.filter(|it| self.contains(&it.value))
+                        .map(|it| (hit.0, it.value)),
+                );
+            }
+            if found.len() >= size {
+                break;
+            }
+        }
+        Ok(found)
+    }
+}
+
+async fn list(
+    service: &Service,
+    request: &v1::ListTicketsRequest,
+    call: &ForwardCall,
+) -> Result<v1::ListTicketsResponse, Refusal> {
+    let (caller, token) = (principal(call)?, request.page_token.as_str());
+    let is_position = token.len() <= 64 && token.bytes().all(|byte| byte.is_ascii_graphic());
+    require(is_position, "page_token", "is not from an earlier response")?;
+    let mut filter = request.filter.clone().unwrap_or_default();
+    if !request.view_id.is_empty() {
+        let saved = views::filter(service, caller, &request.view_id).await?;
+        let query = format!("{} {}", saved.query, filter.query)
+            .trim()
+            .to_owned();
+        filter = TicketFilter { query, ..saved };
+    }
+    if !filter.conversation_id.is_empty() {
+        let found = service.conversation(&filter.conversation_id, call).await?;
+        (filter.account, filter.customer) = (found.account, found.customer);
+    }
+    check_filter(&mut filter)?;
+    let size = match request.page_size as usize {
+        0 => PAGE_SIZE_DEFAULT,
+        size => size.min(PAGE_SIZE_MAX),
+    };
+    let policy = service.policy()?;
+    let selection = Selection::new(service, &policy, caller, filter);
+    let ((records, next_page_token), missing_cells) = if selection.is_search() {
+        let (found, missing) = service.ask_cells(|cell| selection.search(cell, size)).await;
+        let mut found = found.concat();
+        found.sort_by(|a, b| b.0.total_cmp(&a.0));
+        let best = found.into_iter().take(size).map(|it| it.1);
+        ((best.collect(), String::new()), missing)
+    } else {
+        let (ranges, missing) = service
+            .ask_cells(|cell| selection.scan(cell, token, size))
+            .await;
+        (merge(ranges, size), missing)
+    };
+    Ok(v1::ListTicketsResponse {
+        tickets: tickets(records),
+        next_page_token,
+        missing_cells,
+    })
+}
+
+async fn get(
+    service: &Service,
+    request: &v1::GetTicketRequest,
+    call: &ForwardCall,
+) -> Result<v1::GetTicketResponse, Refusal> {
+    let (caller, policy) = (principal(call)?, service.policy()?);
+    let (cell, found) = service.visible(&request.ticket_id, caller).await?;
+    let id = found.value.id();
+    let end = match request.before_sequence {
+        // Later entries would not match the ticket that was read.
+        0 => found.value.last_sequence + 1,
+        before => before,
+    };
+    let scan = Scan {
+        end: part_id(&id, end),
+        reverse: true,
+        limit: ENTRIES_PER_PAGE,
+        ..Scan::prefix(EntryRecord::KIND, Order::Id, &parts_prefix(&id))
+    };
+    let subtasks = Selection {
+        parent_id: id,
+        ..Selection::new(service, &policy, caller, TicketFilter::default())
+    };
+    let entries = service.context.store.scan::<EntryRecord>(cell, scan);
+    let (page, subtasks) = try_join(entries, subtasks.scan(cell, "", PAGE_SIZE_DEFAULT)).await?;
+    let entries = page.items.into_iter().rev().filter_map(|it| it.value.entry);
+    Ok(v1::GetTicketResponse {
+        ticket: found.value.ticket,
+        entries: entries.collect(),
+        has_earlier_entries: !page.next_cursor.is_empty(),
+        subtasks: tickets(merge(vec![subtasks], PAGE_SIZE_DEFAULT).0),
+    })
+}
+
+fn customer_term(key: &str) -> String {
+    format!("customer:{key}")
+}
+
+/// The index includes internal comments. Only staff can search it: customers have no such RPC.
+impl SearchSource for Service {
+    fn index(&self) -> &'static str {
+        INDEX
+    }
+
+    fn kinds(&self) -> &'static [&'static str] {
+        &[TicketRecord::KIND, EntryRecord::KIND]
+    }
+
+    fn document(&self, record: &Record) -> Option<SearchDocument> {
+        if record.key.kind() == EntryRecord::KIND {
+            let found = Stored::<EntryRecord>::decode(record).ok()?.value;
+            let entry = found.entry.filter(|it| it.kind() == EntryKind::Comment)?;
+            return Some(SearchDocument {
+                result_id: found.ticket_id,
+                title: String::new(),
+                text: entry.text,
+                filters: vec![customer_term(&found.customer_key)],
+            });
+        }
+        let ticket = Stored::<TicketRecord>::decode(record).ok()?.value.ticket?;
+        let names = [&ticket.ticket_id, &ticket.customer_name, &ticket.customer];
+        let words = names
+            .into_iter()
+            .chain(&ticket.tags)
+            .chain(BTreeSet::from_iter(ticket.fields.values()));
+        Some(SearchDocument {
+            text: Vec::from_iter(words.map(String::as_str)).join("\n"),
+            filters: vec![customer_term(&customer_key(&ticket.identity()))],
+            result_id: ticket.ticket_id,
+            title: ticket.subject,
+        })
+    }
+}

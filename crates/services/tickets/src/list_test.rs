@@ -1,0 +1,112 @@
+//! Tests of lists over many tickets, which are also the benchmark of views.
+
+use service_kit::Transaction;
+use tokio::time::Instant;
+
+use crate::fixture_test::{FELIX, Fixture, GRACE};
+use crate::model::{ID_NUMBERS, format_id};
+use crate::stored::TicketRecord;
+use crate::v1::{ListTicketsRequest, Ticket, TicketConditions, TicketFilter, TicketPriority};
+
+/// Stores tickets in two cells and all statuses. Every 500th is urgent, and their order is that of
+/// their subjects.
+async fn fill(it: &Fixture, count: u64) {
+    for cell in [1, 2] {
+        let numbers =
+            Vec::from_iter((0..count).filter(|number| 1 + (number % 3 / 2) as u32 == cell));
+        for numbers in numbers.chunks(500) {
+            let mut writes = Transaction::default();
+            for number in numbers {
+                let ticket = Ticket {
+                    ticket_id: format_id(cell, ID_NUMBERS.start + number),
+                    account: "web-us".to_owned(),
+                    customer: format!("customer-{number}"),
+                    subject: number.to_string(),
+                    assignee: ["", GRACE, FELIX, "sam"][*number as usize % 4].to_owned(),
+                    status: 1 + (number / 7 % 5) as i32,
+                    priority: if number % 500 == 0 {
+                        TicketPriority::Urgent
+                    } else {
+                        TicketPriority::Normal
+                    }
+                    .into(),
+                    updated_wall_ms: *number,
+                    ..Ticket::default()
+                };
+                writes.put(&TicketRecord {
+                    ticket: Some(ticket),
+                    ..TicketRecord::default()
+                });
+            }
+            it.service.context.store.commit(cell, writes).await.unwrap();
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn pages_merge_cells_and_statuses_without_gaps_or_repeats() {
+    let it = Fixture::start();
+    fill(&it, 7_000).await;
+    let priorities = vec![TicketPriority::Urgent.into()];
+    let urgent = TicketFilter {
+        conditions: Some(TicketConditions {
+            priorities,
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    let mine = TicketFilter {
+        mine: true,
+        ..Default::default()
+    };
+    for (filter, page_size, (first, step)) in [(urgent, 100, (0, 500)), (mine, 100, (1, 4))] {
+        let mut request = ListTicketsRequest {
+            filter: Some(filter),
+            page_size,
+            ..Default::default()
+        };
+        let (mut found, mut pages) = (Vec::new(), 0);
+        while pages == 0 || !request.page_token.is_empty() {
+            let page = it.call(GRACE, request.clone()).await.unwrap();
+            found.extend(
+                page.tickets
+                    .iter()
+                    .map(|it| it.subject.parse::<u32>().unwrap()),
+            );
+            (request.page_token, pages) = (page.next_page_token, pages + 1);
+        }
+        assert_eq!(found, Vec::from_iter((first..7_000).step_by(step).rev()));
+        assert!(pages > 1, "a scan is bounded");
+    }
+    it.memory.groups[2].set_quorum(false);
+    let page = it.call(GRACE, ListTicketsRequest::default()).await.unwrap();
+    assert_eq!(
+        (page.tickets.len(), &page.missing_cells[..]),
+        (50, &["c2".to_owned()][..])
+    );
+}
+
+/// With `ANTIPHON_BENCH_TICKETS=1000000` and `--nocapture`, this prints the latency at that size.
+#[tokio::test]
+async fn standard_views_return_a_full_page() {
+    #[allow(clippy::disallowed_methods, reason = "selects the benchmark")]
+    let size = std::env::var("ANTIPHON_BENCH_TICKETS").ok();
+    let (count, rounds) = size.map_or((700, 1), |size| (size.parse().unwrap(), 200));
+    let it = Fixture::start();
+    fill(&it, count).await;
+    for view_id in ["mine", "unassigned", "active", "pending", "resolved", "all"] {
+        let mut times = Vec::new();
+        for _ in 0..rounds {
+            let request = ListTicketsRequest {
+                view_id: view_id.to_owned(),
+                ..Default::default()
+            };
+            let start = Instant::now();
+            assert_eq!(it.call(GRACE, request).await.unwrap().tickets.len(), 50);
+            times.push(start.elapsed());
+        }
+        times.sort();
+        let (p50, p99) = (times[rounds / 2], times[rounds * 99 / 100]);
+        println!("{count} tickets, view {view_id}: p50 {p50:?}, p99 {p99:?}");
+    }
+}

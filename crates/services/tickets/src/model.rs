@@ -1,0 +1,238 @@
+//! Pure rules: IDs, conditions, mentions and who may see a ticket.
+
+use std::sync::Arc;
+
+use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
+use requests::errors::{field_invalid, refusal};
+use ring::digest;
+use service_kit::{Address, StaffDirectory, StaffUser, agent_profile};
+use types::ids::AccountId;
+use types::routing_config::{ChannelAccountConfig, RoutingConfig};
+
+use crate::stored::{Audience, TicketRecord};
+use crate::v1::{
+    CompensationState, Department, Ticket, TicketConditions, TicketSettings, TicketStatus,
+};
+
+/// The numbers in IDs. They are random, so that concurrent creations do not contend for a counter.
+pub(crate) const ID_NUMBERS: std::ops::Range<u64> = 10_000_000..100_000_000;
+pub(crate) const ACTIVE: [TicketStatus; 3] =
+    [TicketStatus::New, TicketStatus::Open, TicketStatus::Pending];
+pub(crate) const TIER_MAX: u32 = 3;
+const MENTIONS_MAX: usize = 10;
+
+pub(crate) fn format_id(cell: u32, number: u64) -> String {
+    format!("T{cell}-{number}")
+}
+
+/// Returns an ID's cell and its canonical form.
+pub(crate) fn parse_id(id: &str) -> Result<(u32, String), Refusal> {
+    let parse = || {
+        let (cell, number) = id.trim().strip_prefix(['T', 't'])?.split_once('-')?;
+        let cell = cell.parse().ok().filter(|cell| *cell != 0)?;
+        Some((cell, format_id(cell, number.parse().ok()?)))
+    };
+    parse().ok_or_else(|| field_invalid("ticket_id", "must look like T1-48213307"))
+}
+
+/// Returns 24 hexadecimal digits that identify `parts`.
+pub(crate) fn hash(parts: &[&str]) -> String {
+    let hash = digest::digest(&digest::SHA256, parts.join("\0").as_bytes());
+    let bytes = hash.as_ref().iter().take(12);
+    bytes.map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Returns at most the first `bytes` bytes of a text.
+pub(crate) fn shorten(text: &str, bytes: usize) -> &str {
+    &text[..text.floor_char_boundary(bytes)]
+}
+
+/// Returns the start of a text as one line without control characters.
+pub(crate) fn one_line(text: &str, bytes: usize) -> String {
+    let words = text.split(|c: char| c.is_whitespace() || c.is_control());
+    let words: Vec<_> = words.filter(|word| !word.is_empty()).take(bytes).collect();
+    shorten(&words.join(" "), bytes).to_owned()
+}
+
+/// Converts an enum value's name, such as `TICKET_STATUS_OPEN`, to its last word in lowercase.
+pub(crate) fn label(name: &str) -> String {
+    name.rsplit('_').next().unwrap_or_default().to_lowercase()
+}
+
+pub(crate) fn not_allowed(message: impl Into<String>) -> Refusal {
+    refusal(ErrorReason::NotAllowed, message)
+}
+
+/// Returns `CONFLICT` for an object that has changed since the caller read it.
+pub(crate) fn conflict(what: &str) -> Refusal {
+    let message = format!("{what} has changed since you read it; read it again and retry");
+    refusal(ErrorReason::Conflict, message)
+}
+
+/// Returns the name under which a staff user or an API key appears in tickets.
+pub(crate) fn user_of(caller: &Principal) -> String {
+    match caller.role() {
+        Role::Integration => caller.label(),
+        _ => caller.name.clone(),
+    }
+}
+
+pub(crate) fn is_supervisor(role: Role) -> bool {
+    matches!(role, Role::Supervisor | Role::Admin)
+}
+
+/// Returns true if the list is empty or contains the value.
+pub(crate) fn allows<T: PartialEq>(list: &[T], value: &T) -> bool {
+    list.is_empty() || list.contains(value)
+}
+
+impl Ticket {
+    pub(crate) fn identity(&self) -> Address {
+        Address {
+            account: self.account.clone(),
+            customer: self.customer.clone(),
+        }
+    }
+
+    pub(crate) fn is_active(&self) -> bool {
+        ACTIVE.contains(&self.status())
+    }
+
+    pub(crate) fn is_breached(&self) -> bool {
+        self.sla.as_ref().is_some_and(|sla| sla.breached)
+    }
+
+    pub(crate) fn is_escalated(&self) -> bool {
+        self.tier > 1 || self.with_supervisor
+    }
+
+    pub(crate) fn awaits_approval(&self) -> bool {
+        (self.compensations.iter()).any(|it| it.state() == CompensationState::Pending)
+    }
+
+    /// Returns the next SLA deadline in Unix milliseconds, or 0 if no clock runs.
+    pub(crate) fn deadline_ms(&self) -> u64 {
+        self.sla.as_ref().map_or(0, |sla| sla.due_wall_ms)
+    }
+
+    pub(crate) fn meets(&self, conditions: &Option<TicketConditions>) -> bool {
+        conditions.as_ref().is_none_or(|it| {
+            allows(&it.statuses, &self.status)
+                && allows(&it.priorities, &self.priority)
+                && allows(&it.types, &self.r#type)
+                && allows(&it.departments, &self.department)
+                && allows(&it.customer_levels, &self.customer_level)
+                && allows(&it.accounts, &self.account)
+                && allows(&it.sources, &self.source)
+                && (it.tags.is_empty() || it.tags.iter().any(|tag| self.tags.contains(tag)))
+        })
+    }
+}
+
+impl Department {
+    pub(crate) fn tier(&self, tier: u32) -> &[String] {
+        match tier {
+            1 => &self.tier1,
+            2 => &self.tier2,
+            _ => &self.tier3,
+        }
+    }
+
+    fn has(&self, user: &String) -> bool {
+        self.members.contains(user) || (1..=TIER_MAX).any(|tier| self.tier(tier).contains(user))
+    }
+}
+
+/// Everything outside a ticket that the rules depend on.
+pub(crate) struct Policy {
+    pub(crate) settings: TicketSettings,
+    pub(crate) routing: Option<Arc<RoutingConfig>>,
+    pub(crate) staff: Arc<dyn StaffDirectory>,
+    pub(crate) now_ms: u64,
+}
+
+impl Policy {
+    pub(crate) fn department(&self, key: &str) -> Option<&Department> {
+        self.settings.departments.iter().find(|it| it.key == key)
+    }
+
+    pub(crate) fn account(&self, name: &str) -> Option<&ChannelAccountConfig> {
+        let accounts = &self.routing.as_ref()?.channel_accounts;
+        accounts.get(&AccountId::new(name).ok()?)
+    }
+
+    /// Returns an enabled staff user.
+    pub(crate) fn user(&self, name: &str) -> Option<StaffUser> {
+        self.staff.get(name).ok().flatten()
+    }
+
+    /// Returns an enabled staff user, unless the account's residency excludes their agent's site.
+    pub(crate) fn eligible(&self, name: &str, account: &str) -> Option<StaffUser> {
+        self.user(name).filter(|user| {
+            user.role != Role::Agent || self.is_resident(account, &self.sites_of(&user.agent))
+        })
+    }
+
+    fn sites_of(&self, agent: &str) -> Vec<String> {
+        let profile = (self.routing.as_deref()).and_then(|config| agent_profile(config, agent));
+        Vec::from_iter(profile.map(|profile| profile.site.to_string()))
+    }
+
+    /// Returns true if an account's customers may be served from one of these sites.
+    fn is_resident(&self, account: &str, sites: &[String]) -> bool {
+        self.account(account).is_none_or(|account| {
+            let mut allowed = account.residency.sites();
+            account.residency.is_anywhere() || allowed.any(|it| sites.contains(&it.to_string()))
+        })
+    }
+
+    /// Returns true if the caller may see a ticket. Staff who see a ticket may also change it.
+    pub(crate) fn shows(&self, caller: &Principal, record: &TicketRecord) -> bool {
+        if caller.role() != Role::Customer {
+            return self.admits(caller, &record.audience());
+        }
+        let ticket = record.ticket();
+        // A token from a resume link reaches only what belongs to its conversation.
+        let is_reached = caller.conversation_id.is_empty()
+            || ticket.conversation_ids.contains(&caller.conversation_id);
+        !ticket.internal
+            && is_reached
+            && (&ticket.account, &ticket.customer) == (&caller.account, &caller.name)
+    }
+
+    /// Returns true if a staff user or an API key belongs to an audience.
+    pub(crate) fn admits(&self, caller: &Principal, audience: &Audience) -> bool {
+        let department = self.department(&audience.department);
+        let is_member = department.is_some_and(|it| it.has(&caller.name));
+        let is_involved = audience.involved.contains(&caller.name);
+        match caller.role() {
+            Role::Admin | Role::Integration => true,
+            Role::Supervisor => {
+                let within = |limit, value: &String| value.is_empty() || allows(limit, value);
+                let is_within = within(&caller.queues, &audience.queue)
+                    && within(&caller.sites, &audience.site);
+                (caller.sites.is_empty() || self.is_resident(&audience.account, &caller.sites))
+                    && (is_involved || is_member || is_within)
+            }
+            Role::Agent => {
+                let is_shared = is_member || department.is_none_or(|it| !it.private);
+                self.is_resident(&audience.account, &self.sites_of(&caller.agent))
+                    && (is_involved || (is_shared && !audience.for_supervisors))
+            }
+            Role::Customer | Role::Unspecified => false,
+        }
+    }
+
+    /// Returns the staff users that a text names with `@`.
+    pub(crate) fn mentions(&self, text: &str, account: &str) -> Vec<String> {
+        let is_part = |c: char| c.is_ascii_alphanumeric() || "@._-".contains(c);
+        let words = text.split(|c| !is_part(c));
+        let mut found = Vec::new();
+        for word in words.filter_map(|word| word.strip_prefix('@')).take(100) {
+            let user = self.eligible(word.trim_end_matches('.'), account);
+            found.extend(user.map(|it| it.name).filter(|it| !found.contains(it)));
+        }
+        found.truncate(MENTIONS_MAX);
+        found
+    }
+}

@@ -1,0 +1,121 @@
+//! The notification list of a staff user.
+//!
+//! One record serves all its recipients, and lists those who have read it. A notification for the
+//! supervisors names none of them: their limits are applied when they read the list.
+
+use std::cmp::Reverse;
+
+use futures::future::try_join_all;
+use proto_api::v1::{Principal, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::methods::Handlers;
+use service_kit::{Entity as _, Order, Scan, Stored, Transaction, principal};
+
+use crate::entities::{SUPERVISORS_PREFIX, parts_prefix, user_prefix};
+use crate::model::is_supervisor;
+use crate::stored::Notification;
+use crate::update::{ATTEMPTS_MAX, contended};
+use crate::{Service, Shared, v1};
+
+const LISTED_MAX: usize = 100;
+
+pub(crate) fn declare(handlers: &mut Handlers<Shared>) {
+    handlers.add::<v1::ListTicketNotificationsRequest>(|service, _, call| {
+        Box::pin(list(service, call))
+    });
+    handlers.add::<v1::MarkTicketNotificationsReadRequest>(|service, request, call| {
+        Box::pin(mark_read(service, request, call))
+    });
+}
+
+/// Returns the caller's newest notifications in one cell.
+async fn newest(
+    service: &Service,
+    cell: u32,
+    caller: &Principal,
+) -> Result<Vec<Stored<Notification>>, Refusal> {
+    let scan = |prefix: &str, limit: usize| {
+        let mut scan = Scan::prefix(Notification::KIND, Order::IndexKey, prefix);
+        (scan.reverse, scan.limit) = (true, limit as u32);
+        service.context.store.scan::<Notification>(cell, scan)
+    };
+    let mut scans = vec![scan(&user_prefix(&caller.name), LISTED_MAX)];
+    if is_supervisor(caller.role()) {
+        let is_limited = !caller.sites.is_empty() || !caller.queues.is_empty();
+        scans.push(scan(
+            SUPERVISORS_PREFIX,
+            LISTED_MAX * if is_limited { 10 } else { 1 },
+        ));
+    }
+    let (policy, mut found) = (service.policy()?, Vec::new());
+    for page in try_join_all(scans).await? {
+        let is_visible = |it: &Stored<Notification>| {
+            it.value.audience.iter().all(|it| policy.admits(caller, it))
+        };
+        found.extend(page.items.into_iter().filter(is_visible).take(LISTED_MAX));
+    }
+    Ok(found)
+}
+
+async fn list(
+    service: &Service,
+    call: &ForwardCall,
+) -> Result<v1::ListTicketNotificationsResponse, Refusal> {
+    let caller = principal(call)?;
+    let (found, missing_cells) = service
+        .ask_cells(|cell| newest(service, cell, caller))
+        .await;
+    let show = |it: Stored<Notification>| {
+        let read = it.value.read_by.contains(&caller.name);
+        (it.value.notification).map(|it| v1::TicketNotification { read, ..it })
+    };
+    let mut notifications = Vec::from_iter(found.into_iter().flatten().filter_map(show));
+    notifications.sort_by_key(|it| Reverse(it.wall_ms));
+    notifications.truncate(LISTED_MAX);
+    Ok(v1::ListTicketNotificationsResponse {
+        unread_count: notifications.iter().filter(|it| !it.read).count() as u32,
+        notifications,
+        missing_cells,
+    })
+}
+
+/// Marks the caller's notifications in one cell whose IDs start with `prefix`.
+async fn mark_in_cell(
+    service: &Service,
+    cell: u32,
+    caller: &Principal,
+    prefix: &str,
+) -> Result<(), Refusal> {
+    for _ in 0..ATTEMPTS_MAX {
+        let mut writes = Transaction::default();
+        for found in newest(service, cell, caller).await? {
+            if found.value.id().starts_with(prefix) && !found.value.read_by.contains(&caller.name) {
+                let mut marked = found.value.clone();
+                marked.read_by.push(caller.name.clone());
+                writes.update(&found, &marked).use_reserve();
+            }
+        }
+        if writes.is_empty() || service.context.store.commit(cell, writes).await?.is_some() {
+            return Ok(());
+        }
+    }
+    Err(contended())
+}
+
+async fn mark_read(
+    service: &Service,
+    request: &v1::MarkTicketNotificationsReadRequest,
+    call: &ForwardCall,
+) -> Result<v1::MarkTicketNotificationsReadResponse, Refusal> {
+    let caller = principal(call)?;
+    if request.ticket_id.is_empty() {
+        // The list does not show what is in a cell that gives no answer, so that stays unread.
+        service
+            .ask_cells(|cell| mark_in_cell(service, cell, caller, ""))
+            .await;
+    } else {
+        let (cell, id) = service.locate(&request.ticket_id)?;
+        mark_in_cell(service, cell, caller, &parts_prefix(&id)).await?;
+    }
+    Ok(v1::MarkTicketNotificationsReadResponse {})
+}

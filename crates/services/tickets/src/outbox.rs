@@ -1,0 +1,127 @@
+//! Sends a ticket's notifications to its customer, in order.
+//!
+//! A record is deleted only after its message was sent, so a failover loses none. It can repeat a
+//! send, with the same key.
+
+use proto_api::v1::{ErrorReason, Refusal};
+use records::Record;
+use service_kit::{Address, Entity as _, Order, Scan, Stored, Timer, Transaction};
+
+use crate::edit::Actor;
+use crate::entities::{REPLY_WINDOW_MS, customer_key, parts_prefix};
+use crate::jobs::is_permanent;
+use crate::stored::{Notified, Outgoing};
+use crate::v1::EntryKind;
+use crate::{MINUTE_MS, Shared};
+
+/// The delay after a first failure. It doubles with each attempt, up to [`RETRY_MAX_MS`].
+const RETRY_MS: u64 = 2_000;
+const RETRY_MAX_MS: u64 = 10 * MINUTE_MS;
+/// The number of attempts, which span about three days.
+const ATTEMPTS_MAX: u32 = 440;
+const CONCURRENT_SENDS_MAX: usize = 8;
+
+pub(crate) struct Outbox(pub(crate) Shared);
+
+impl Outbox {
+    /// Sends a message on the customer's own channel, or else on a verified one. A customer who has
+    /// no external channel reads the ticket in the widget.
+    async fn send(&self, message: &Outgoing) -> Result<(), Refusal> {
+        let (links, (_, found)) = (
+            &self.0.context.links,
+            self.0.read(&message.ticket_id).await?,
+        );
+        let (channels, owner) = (links.channels.get()?, found.value.ticket().identity());
+        let profile = links.customers.get()?.find(&owner).await?;
+        let mut addresses = [vec![owner.clone()], profile.unwrap_or_default().verified].concat();
+        addresses.retain(|it| channels.info(&it.account).is_some());
+        addresses.sort_by_key(|it| channels.info(&it.account).is_some_and(|it| it.is_down));
+        let mut text = message.text.clone();
+        for id in &message.attachment_ids {
+            text = text + "\n" + &links.files.get()?.url(&owner, id, REPLY_WINDOW_MS)?;
+        }
+        let mut result = Ok(());
+        for address in &addresses {
+            result = channels.send(address, &message.id(), &text).await;
+            match &result {
+                Ok(()) => return self.remember(address, &message.ticket_id).await,
+                Err(refused) if is_permanent(refused) => {}
+                // No other address is tried now, because the message may have arrived.
+                Err(_) => break,
+            }
+        }
+        result
+    }
+
+    /// Records that the next conversation from an address is a reply to this ticket.
+    async fn remember(&self, address: &Address, ticket_id: &str) -> Result<(), Refusal> {
+        let (context, mut writes) = (&self.0.context, Transaction::default());
+        let cell = context
+            .cluster
+            .cell_for_customer(&address.account, &address.customer)?;
+        writes.put(&Notified {
+            customer_key: customer_key(address),
+            account: address.account.clone(),
+            ticket_id: ticket_id.to_owned(),
+            wall_ms: self.0.now_ms(),
+        });
+        context.store.commit(cell, writes).await.map(drop)
+    }
+
+    /// Deletes a message that cannot be delivered, and shows that in the ticket's timeline.
+    async fn give_up(&self, due: &Stored<Outgoing>) -> Result<(), Refusal> {
+        self.0
+            .change_as(Actor::system(), &due.value.ticket_id, |edit| {
+                edit.log(EntryKind::NotificationFailed, "");
+                edit.writes
+                    .require_unchanged(due)
+                    .delete::<Outgoing>(&due.value.id());
+                Ok(true)
+            })
+            .await
+    }
+}
+
+#[async_trait::async_trait]
+impl Timer for Outbox {
+    fn kind(&self) -> &'static str {
+        Outgoing::KIND
+    }
+
+    fn is_outbound(&self) -> bool {
+        true
+    }
+
+    fn admits(&self, _due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
+        running.count() < CONCURRENT_SENDS_MAX
+    }
+
+    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
+        let (store, due) = (&self.0.context.store, Stored::<Outgoing>::decode(due)?);
+        let (mut message, mut writes) = (due.value.clone(), Transaction::default());
+        // This read also keeps a former leader from sending what its successor has sent.
+        let mut scan = Scan::prefix(Outgoing::KIND, Order::Id, &parts_prefix(&message.ticket_id));
+        scan.limit = 1;
+        let Some(first) = store.scan::<Outgoing>(cell, scan).await?.items.pop() else {
+            return Ok(());
+        };
+        if first != due {
+            message.due_wall_ms = first.value.due_wall_ms.max(self.0.now_ms()) + 500;
+            writes.update(&due, &message);
+            return store.commit(cell, writes).await.map(drop);
+        }
+        match self.send(&message).await {
+            Err(refused) if refused.reason() != ErrorReason::NotFound => {
+                if is_permanent(&refused) || message.attempts >= ATTEMPTS_MAX {
+                    return self.give_up(&due).await;
+                }
+                let delay_ms = (RETRY_MS << message.attempts.min(16)).min(RETRY_MAX_MS);
+                (message.due_wall_ms, message.attempts) =
+                    (self.0.now_ms() + delay_ms, message.attempts + 1);
+                writes.update(&due, &message)
+            }
+            _ => writes.delete::<Outgoing>(&message.id()),
+        };
+        store.commit(cell, writes).await.map(drop)
+    }
+}

@@ -1,0 +1,318 @@
+//! The settings: their defaults, their validation and their RPCs.
+
+use std::collections::BTreeSet;
+
+use prost::Message as _;
+use proto_api::v1::Refusal;
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::field_invalid;
+use requests::methods::Handlers;
+use requests::{limits, validate};
+use service_kit::{CONTROL_GROUP, Transaction};
+use tokio::time::timeout;
+
+use crate::check::{self, LIST_MAX, count, require};
+use crate::entities::SETTINGS_ID;
+use crate::model::{Policy, conflict, is_supervisor};
+use crate::stored::SettingsRecord;
+use crate::v1::{
+    self, ConversationTrigger, FieldKind, RuleTrigger, TicketChanges, TicketConditions,
+    TicketPriority, TicketSettings, TicketStatus,
+};
+use crate::{Service, Shared};
+
+const SETTINGS_BYTES_MAX: usize = 128 * 1024;
+const MEMBERS_MAX: usize = 500;
+/// Maximum number of users who receive one notification.
+const RECIPIENTS_MAX: usize = 20;
+const YEAR_MINUTES: u32 = 525_600;
+
+pub(crate) fn declare(handlers: &mut Handlers<Shared>) {
+    handlers.add::<v1::GetTicketSettingsRequest>(|service, _, _| Box::pin(get(service)));
+    handlers.add::<v1::SetTicketSettingsRequest>(|service, request, call| {
+        Box::pin(set(service, request, call))
+    });
+}
+
+/// Returns the settings that apply until some are stored.
+pub(crate) fn defaults() -> TicketSettings {
+    let kind = |name: &str| v1::TicketType {
+        key: name.to_lowercase(),
+        name: name.to_owned(),
+    };
+    let sla = |name: &str, priorities: &[TicketPriority], hours: (u32, u32)| v1::SlaPolicy {
+        name: name.to_owned(),
+        conditions: Some(TicketConditions {
+            priorities: priorities.iter().map(|it| *it as i32).collect(),
+            ..TicketConditions::default()
+        }),
+        first_response_minutes: hours.0 * 60,
+        resolution_minutes: hours.1 * 60,
+        hours: String::new(),
+        warning_percent: 80,
+        escalation_minutes: hours.0 * 60,
+    };
+    TicketSettings {
+        departments: vec![v1::Department {
+            key: "support".to_owned(),
+            name: "Support".to_owned(),
+            ..v1::Department::default()
+        }],
+        types: ["Question", "Request", "Fault", "Complaint"]
+            .map(kind)
+            .into(),
+        conversation_rules: vec![v1::ConversationRule {
+            name: "Offline messages".to_owned(),
+            trigger: ConversationTrigger::OfflineMessage.into(),
+            ..v1::ConversationRule::default()
+        }],
+        sla_policies: vec![
+            sla("Urgent", &[TicketPriority::Urgent], (1, 8)),
+            sla("High", &[TicketPriority::High], (4, 24)),
+            sla("Standard", &[], (24, 120)),
+        ],
+        compensation_limit_minor: 5_000,
+        currency: "USD".to_owned(),
+        level_attribute: "level".to_owned(),
+        close_after_days: 7,
+        retention_days: 365,
+        ..TicketSettings::default()
+    }
+}
+
+async fn get(service: &Service) -> Result<v1::GetTicketSettingsResponse, Refusal> {
+    let stored = service.control::<SettingsRecord>(SETTINGS_ID).await?;
+    let routing = service.context.cluster.routing_config();
+    let staff = service
+        .staff
+        .list()?
+        .into_iter()
+        .map(|user| v1::TicketStaff {
+            supervisor: is_supervisor(user.role),
+            user: user.name,
+            display_name: user.display_name,
+        });
+    let hours = routing.iter().flat_map(|it| it.hours.keys());
+    let accounts = routing.iter().flat_map(|it| it.channel_accounts.keys());
+    Ok(v1::GetTicketSettingsResponse {
+        revision: stored.as_ref().map_or(0, |it| it.revision),
+        settings: (stored.and_then(|it| it.value.settings)).or_else(|| Some(defaults())),
+        staff: staff.collect(),
+        hours: hours.map(ToString::to_string).collect(),
+        accounts: accounts.map(ToString::to_string).collect(),
+    })
+}
+
+async fn set(
+    service: &Service,
+    request: &v1::SetTicketSettingsRequest,
+    call: &ForwardCall,
+) -> Result<v1::SetTicketSettingsResponse, Refusal> {
+    let settings = request.settings.clone();
+    let mut settings = settings.ok_or_else(|| field_invalid("settings", "is required"))?;
+    let is_small = settings.encoded_len() <= SETTINGS_BYTES_MAX;
+    require(is_small, "settings", "must have at most 128 KiB")?;
+    let policy = Policy {
+        settings: settings.clone(),
+        ..service.policy()?
+    };
+    check_values(&policy)?;
+    check_rules(&policy, &mut settings)?;
+    check_sla(&policy, &mut settings)?;
+    let settings = Some(settings);
+    let (store, record) = (&service.context.store, SettingsRecord { settings });
+    let rule = || async {
+        let read = store.get(CONTROL_GROUP, SETTINGS_ID).await?;
+        if read.as_ref().map_or(0, |read| read.revision) != request.revision {
+            return Err(conflict("the ticket configuration"));
+        }
+        let mut writes = Transaction::default();
+        writes.create_or_update(read.as_ref(), &record);
+        Ok((writes, v1::SetTicketSettingsResponse {}))
+    };
+    let target = (CONTROL_GROUP, request.request_id.as_str());
+    let response = store.write(call, target, rule).await?;
+    // Tickets use the local replica, and the caller's next request expects the new settings.
+    if let Some(replica) = store.replica(CONTROL_GROUP) {
+        let is_applied = || {
+            let local = store.local_control().get::<SettingsRecord>(SETTINGS_ID);
+            matches!(local, Ok(Some(found)) if found.revision > request.revision)
+        };
+        let mut revisions = replica.revisions();
+        let applied = async { while !is_applied() && revisions.changed().await.is_ok() {} };
+        timeout(limits::CELLS_WAIT, applied).await.ok();
+    }
+    Ok(response)
+}
+
+/// Checks that a list is short enough and that its names are valid and distinct.
+fn names<T>(field: &'static str, list: &[T], name: fn(&T) -> &String) -> Result<(), Refusal> {
+    count(field, list.len(), LIST_MAX)?;
+    (list.iter()).try_for_each(|it| validate::name(field, name(it)))?;
+    let distinct = BTreeSet::from_iter(list.iter().map(name));
+    require(
+        distinct.len() == list.len(),
+        field,
+        "has a key or a name twice",
+    )
+}
+
+fn keys<T>(field: &'static str, list: &[T], key: fn(&T) -> &String) -> Result<(), Refusal> {
+    names(field, list, key)?;
+    let is_part = |c: char| matches!(c, 'a'..='z' | '0'..='9' | '-' | '_');
+    let is_key = |it: &T| key(it).len() <= 64 && key(it).chars().all(is_part);
+    let problem = "must have keys of 1 to 64 lowercase letters, digits, - or _";
+    require(list.iter().all(is_key), field, problem)
+}
+
+fn users(
+    policy: &Policy,
+    field: &'static str,
+    users: &[String],
+    limit: usize,
+) -> Result<(), Refusal> {
+    count(field, users.len(), limit)?;
+    (users.iter()).try_for_each(|user| check::user(policy, field, user))
+}
+
+fn check_values(policy: &Policy) -> Result<(), Refusal> {
+    let it = &policy.settings;
+    require(
+        !it.departments.is_empty(),
+        "departments",
+        "must not be empty",
+    )?;
+    keys("departments", &it.departments, |it| &it.key)?;
+    names("departments", &it.departments, |it| &it.name)?;
+    require(!it.types.is_empty(), "types", "must not be empty")?;
+    keys("types", &it.types, |it| &it.key)?;
+    names("types", &it.types, |it| &it.name)?;
+    keys("fields", &it.fields, |it| &it.key)?;
+    names("fields", &it.fields, |it| &it.name)?;
+    for department in &it.departments {
+        users(policy, "members", &department.members, MEMBERS_MAX)?;
+        for (tier, field) in (1..).zip(["tier1", "tier2", "tier3"]) {
+            users(policy, field, department.tier(tier), RECIPIENTS_MAX)?;
+        }
+    }
+    for field in &it.fields {
+        require(
+            field.kind() != FieldKind::Unspecified,
+            "kind",
+            "is required",
+        )?;
+        names("options", &field.options, |it| it)?;
+        let fits = (field.kind() == FieldKind::Choice) != field.options.is_empty();
+        require(
+            fits,
+            "options",
+            "must be set for a choice, and only for a choice",
+        )?;
+    }
+    users(policy, "product_team", &it.product_team, RECIPIENTS_MAX)?;
+    validate::name_or_empty("level_attribute", &it.level_attribute)?;
+    let is_code = it.currency.len() == 3 && it.currency.bytes().all(|c| c.is_ascii_uppercase());
+    require(is_code, "currency", "must be a code such as EUR")?;
+    let is_valid = (1..=365).contains(&it.close_after_days);
+    require(is_valid, "close_after_days", "must be from 1 to 365")?;
+    let is_valid = (1..=3_650).contains(&it.retention_days);
+    require(is_valid, "retention_days", "must be from 1 to 3,650")
+}
+
+fn conditions(policy: &Policy, given: &mut Option<TicketConditions>) -> Result<(), Refusal> {
+    check::conditions(given)?;
+    let Some(it) = given else { return Ok(()) };
+    (it.types.iter()).try_for_each(|key| check::type_key(policy, key))?;
+    (it.departments.iter()).try_for_each(|key| check::department_key(policy, key))
+}
+
+fn changes(policy: &Policy, given: &mut Option<TicketChanges>) -> Result<(), Refusal> {
+    let Some(it) = given else { return Ok(()) };
+    let is_general = it.subject.is_none() && it.problem_id.is_none();
+    let is_general = is_general && it.link_conversation_id.is_empty();
+    let problem = "of a rule cannot set the subject, a problem or a conversation";
+    require(is_general, "changes", problem)?;
+    require(
+        it.status() != TicketStatus::New,
+        "status",
+        "cannot be set to new",
+    )?;
+    check::changes(policy, it)
+}
+
+fn check_rules(policy: &Policy, settings: &mut TicketSettings) -> Result<(), Refusal> {
+    names("dispatch_rules", &settings.dispatch_rules, |it| &it.name)?;
+    names("automation_rules", &settings.automation_rules, |it| {
+        &it.name
+    })?;
+    names("conversation_rules", &settings.conversation_rules, |it| {
+        &it.name
+    })?;
+    for rule in &mut settings.dispatch_rules {
+        conditions(policy, &mut rule.conditions)?;
+        changes(policy, &mut rule.changes)?;
+    }
+    for rule in &mut settings.automation_rules {
+        require(
+            rule.trigger() != RuleTrigger::Unspecified,
+            "trigger",
+            "is required",
+        )?;
+        conditions(policy, &mut rule.conditions)?;
+        changes(policy, &mut rule.changes)?;
+        users(policy, "notify", &rule.notify, RECIPIENTS_MAX)?;
+    }
+    for rule in &mut settings.conversation_rules {
+        match rule.trigger() {
+            ConversationTrigger::Unspecified => {
+                return Err(field_invalid("trigger", "is required"));
+            }
+            ConversationTrigger::Tagged | ConversationTrigger::Disposition => {
+                validate::name("value", &rule.value)?;
+            }
+            _ => require(
+                rule.value.is_empty(),
+                "value",
+                "must be empty for this trigger",
+            )?,
+        }
+        names("queues", &rule.queues, |it| it)?;
+        if !rule.subject.is_empty() {
+            check::subject(&rule.subject)?;
+        }
+        changes(policy, &mut rule.changes)?;
+        // The worker copies a rule into each job, and may write only so much for one event.
+        let is_small = rule.encoded_len() <= 8 * 1024;
+        require(
+            is_small,
+            "conversation_rules",
+            "must have at most 8 KiB each",
+        )?;
+    }
+    Ok(())
+}
+
+fn check_sla(policy: &Policy, settings: &mut TicketSettings) -> Result<(), Refusal> {
+    names("sla_policies", &settings.sla_policies, |it| &it.name)?;
+    for sla in &mut settings.sla_policies {
+        conditions(policy, &mut sla.conditions)?;
+        let is_stable = sla.conditions.iter().all(|it| it.statuses.is_empty());
+        require(is_stable, "statuses", "must be empty in an SLA policy")?;
+        for (field, minutes) in [
+            ("first_response_minutes", sla.first_response_minutes),
+            ("resolution_minutes", sla.resolution_minutes),
+            ("escalation_minutes", sla.escalation_minutes),
+        ] {
+            require(minutes <= YEAR_MINUTES, field, "must be at most 525,600")?;
+        }
+        require(
+            sla.warning_percent < 100,
+            "warning_percent",
+            "must be below 100",
+        )?;
+        let mut known = policy.routing.iter().flat_map(|it| it.hours.keys());
+        let exists = sla.hours.is_empty() || known.any(|name| name.as_str() == sla.hours);
+        require(exists, "hours", "is not in the routing configuration")?;
+    }
+    Ok(())
+}

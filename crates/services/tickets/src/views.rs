@@ -1,0 +1,242 @@
+//! The standard views, and the saved views in the control group.
+
+use std::collections::BTreeSet;
+
+use futures::future::{join_all, try_join};
+use proto_api::v1::{Principal, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{field_invalid, not_found, permission_denied};
+use requests::methods::Handlers;
+use requests::validate;
+use service_kit::{CONTROL_GROUP, Transaction, principal};
+
+use crate::check::{count, require};
+use crate::list::{Selection, check_filter, merge};
+use crate::model::{self, ACTIVE, conflict, is_supervisor, user_of};
+use crate::stored::SavedViews;
+use crate::v1::{self, TicketConditions, TicketFilter, TicketStatus, TicketView};
+use crate::{Service, Shared};
+
+const KIND: &str = "ticket_view";
+/// The owner of the shared views, and the start of their IDs.
+const SHARED: &str = "shared";
+const SAVED_MAX: usize = 20;
+const COUNT_MAX: usize = 100;
+
+pub(crate) fn declare(handlers: &mut Handlers<Shared>) {
+    handlers.add::<v1::ListTicketViewsRequest>(|service, _, call| Box::pin(list(service, call)));
+    handlers.add::<v1::SaveTicketViewRequest>(|service, request, call| {
+        Box::pin(save(service, request, call))
+    });
+    handlers.add::<v1::DeleteTicketViewRequest>(|service, request, call| {
+        Box::pin(delete(service, request, call))
+    });
+}
+
+fn standard() -> Vec<TicketView> {
+    let view = |id: &str, name: &str, statuses: &[TicketStatus], narrow: fn(&mut TicketFilter)| {
+        let mut filter = TicketFilter::default();
+        let conditions: &mut TicketConditions = filter.conditions.get_or_insert_default();
+        conditions.statuses = statuses.iter().map(|it| *it as i32).collect();
+        narrow(&mut filter);
+        TicketView {
+            view_id: id.to_owned(),
+            name: name.to_owned(),
+            filter: Some(filter),
+            standard: true,
+            ..TicketView::default()
+        }
+    };
+    vec![
+        view("mine", "My tickets", &ACTIVE, |it| it.mine = true),
+        view("unassigned", "Unassigned", &ACTIVE, |it| {
+            it.assignee = Some(String::new())
+        }),
+        view("active", "All active", &ACTIVE, |_| {}),
+        view("due", "Due next", &ACTIVE[..2], |it| it.by_due_time = true),
+        view("breached", "SLA missed", &ACTIVE, |it| it.breached = true),
+        view("escalated", "Escalated", &ACTIVE, |it| it.escalated = true),
+        view("approvals", "Awaiting approval", &[], |it| {
+            it.awaiting_approval = true
+        }),
+        view("problems", "Problems", &ACTIVE, |it| it.problems = true),
+        view(
+            "pending",
+            "Waiting for the customer",
+            &[TicketStatus::Pending],
+            |_| {},
+        ),
+        view("resolved", "Resolved", &[TicketStatus::Resolved], |_| {}),
+        view("all", "All tickets", &[], |_| {}),
+    ]
+}
+
+fn own(caller: &Principal) -> String {
+    format!("user/{}", user_of(caller))
+}
+
+/// Returns the shared views and then the caller's own.
+async fn saved(service: &Service, caller: &Principal) -> Result<Vec<TicketView>, Refusal> {
+    let (shared, own) = (service.control::<SavedViews>(SHARED), own(caller));
+    let (shared, own) = try_join(shared, service.control::<SavedViews>(&own)).await?;
+    Ok(shared
+        .into_iter()
+        .chain(own)
+        .flat_map(|it| it.value.views)
+        .collect())
+}
+
+/// Returns the filter of one of the caller's views.
+pub(crate) async fn filter(
+    service: &Service,
+    caller: &Principal,
+    id: &str,
+) -> Result<TicketFilter, Refusal> {
+    validate::name("view_id", id)?;
+    let find = |views: Vec<TicketView>| views.into_iter().find(|it| it.view_id == id)?.filter;
+    match find(standard()) {
+        Some(filter) => Ok(filter),
+        None => find(saved(service, caller).await?).ok_or_else(|| not_found(KIND, id)),
+    }
+}
+
+/// Sets a view's count, and returns the cells that did not answer.
+async fn measure(
+    service: &Service,
+    selection: Selection<'_>,
+    view: &mut TicketView,
+) -> Vec<String> {
+    let ((found, has_more), missing) = if selection.is_search() {
+        let (found, missing) = service
+            .ask_cells(|cell| selection.search(cell, COUNT_MAX))
+            .await;
+        let found = found.iter().map(Vec::len).sum::<usize>();
+        ((found, found >= COUNT_MAX), missing)
+    } else {
+        let (ranges, missing) = service
+            .ask_cells(|cell| selection.scan(cell, "", COUNT_MAX))
+            .await;
+        let (found, token) = merge(ranges, COUNT_MAX);
+        ((found.len(), !token.is_empty()), missing)
+    };
+    (view.count, view.has_more) = (found.min(COUNT_MAX) as u32, has_more);
+    missing
+}
+
+async fn list(
+    service: &Service,
+    call: &ForwardCall,
+) -> Result<v1::ListTicketViewsResponse, Refusal> {
+    let (caller, policy) = (principal(call)?, service.policy()?);
+    let mut views = [standard(), saved(service, caller).await?].concat();
+    let mut counts = Vec::new();
+    for view in &mut views {
+        let filter = view.filter.clone().unwrap_or_default();
+        counts.push(measure(
+            service,
+            Selection::new(service, &policy, caller, filter),
+            view,
+        ));
+    }
+    let missing = BTreeSet::from_iter(join_all(counts).await.concat());
+    Ok(v1::ListTicketViewsResponse {
+        views,
+        missing_cells: Vec::from_iter(missing),
+    })
+}
+
+/// Executes a change of the shared views or of the caller's own.
+async fn change<R: prost::Message + Default>(
+    service: &Service,
+    call: &ForwardCall,
+    (request_id, is_shared): (&str, bool),
+    change: impl Fn(&mut Vec<TicketView>) -> Result<R, Refusal>,
+) -> Result<R, Refusal> {
+    let (caller, store) = (principal(call)?, &service.context.store);
+    if is_shared && !is_supervisor(caller.role()) {
+        return Err(permission_denied(
+            "only supervisors and admins can change shared views",
+        ));
+    }
+    let owner = if is_shared {
+        SHARED.to_owned()
+    } else {
+        own(caller)
+    };
+    let rule = || async {
+        let read = store.get::<SavedViews>(CONTROL_GROUP, &owner).await?;
+        let mut saved = read.clone().map(|it| it.value).unwrap_or_default();
+        saved.owner.clone_from(&owner);
+        let (response, mut writes) = (change(&mut saved.views)?, Transaction::default());
+        writes.create_or_update(read.as_ref(), &saved);
+        Ok((writes, response))
+    };
+    store.write(call, (CONTROL_GROUP, request_id), rule).await
+}
+
+async fn save(
+    service: &Service,
+    request: &v1::SaveTicketViewRequest,
+    call: &ForwardCall,
+) -> Result<v1::SaveTicketViewResponse, Refusal> {
+    let given = request.view.as_ref();
+    let given = given.ok_or_else(|| field_invalid("view", "is required"))?;
+    validate::name("name", &given.name)?;
+    validate::name_or_empty("view_id", &given.view_id)?;
+    let mut filter = given.filter.clone().unwrap_or_default();
+    check_filter(&mut filter)?;
+    // Every node has a copy of the control group, so it must hold no customer's ID.
+    let is_general = filter.customer.is_empty() && filter.conversation_id.is_empty();
+    require(
+        is_general,
+        "filter",
+        "of a saved view cannot name a customer or a conversation",
+    )?;
+    let prefix = if given.shared { SHARED } else { "own" };
+    let save = |views: &mut Vec<TicketView>| {
+        let mut view = TicketView {
+            view_id: format!(
+                "{prefix}-{}",
+                model::hash(&[&service.context.env.random.uuid()])
+            ),
+            name: given.name.clone(),
+            filter: Some(filter.clone()),
+            shared: given.shared,
+            revision: 1,
+            ..TicketView::default()
+        };
+        match views.iter_mut().find(|it| it.view_id == given.view_id) {
+            Some(found) if found.revision != given.revision => return Err(conflict("the view")),
+            Some(found) => {
+                (view.view_id, view.revision) = (found.view_id.clone(), found.revision + 1);
+                *found = view.clone();
+            }
+            None if given.view_id.is_empty() => views.push(view.clone()),
+            None => return Err(not_found(KIND, &given.view_id)),
+        }
+        count("views", views.len(), SAVED_MAX)?;
+        Ok(v1::SaveTicketViewResponse { view: Some(view) })
+    };
+    change(service, call, (&request.request_id, given.shared), save).await
+}
+
+async fn delete(
+    service: &Service,
+    request: &v1::DeleteTicketViewRequest,
+    call: &ForwardCall,
+) -> Result<v1::DeleteTicketViewResponse, Refusal> {
+    let id = &request.view_id;
+    validate::name("view_id", id)?;
+    let delete = |views: &mut Vec<TicketView>| {
+        let at = views.iter().position(|it| it.view_id == *id);
+        views.remove(at.ok_or_else(|| not_found(KIND, id))?);
+        Ok(v1::DeleteTicketViewResponse {})
+    };
+    change(
+        service,
+        call,
+        (&request.request_id, id.starts_with(SHARED)),
+        delete,
+    )
+    .await
+}

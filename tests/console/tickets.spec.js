@@ -1,0 +1,242 @@
+// Tickets in the console, on the desk, in the settings and in the widget.
+
+import { readFile } from "node:fs/promises";
+
+import { acceptOffer, chooseFiles, goReady, reply, textFile } from "./support/desk.js";
+import { HOSTILE, expect, expectAccessible, newId, signIn, test } from "./support/fixtures.js";
+import { openWidget, send, transcript } from "./support/widget.js";
+
+const button = (scope, name) => scope.getByRole("button", { name, exact: true });
+const input = (scope, name) => scope.getByLabel(name, { exact: true });
+const group = (scope, name) => scope.getByRole("group", { name, exact: true });
+const timeline = (page) => page.getByRole("log", { name: "Timeline" });
+const properties = (page) => page.getByRole("form", { name: "Properties" });
+const view = (page, name) => page.getByRole("navigation", { name: "Views" }).getByRole("link", { name });
+
+/** Fills the open dialog's controls by label. `true` checks a box. */
+async function fill(page, values) {
+  for (const [name, value] of Object.entries(values)) {
+    const control = input(page.getByRole("dialog"), name);
+    if (value === true) await control.check();
+    else if (await control.evaluate((element) => element.localName === "select")) await control.selectOption(value);
+    else await control.fill(value);
+  }
+}
+
+/** Fills the open dialog, submits it with a button, and waits until it closes. */
+async function submit(page, name, values = {}) {
+  await fill(page, values);
+  await button(page.getByRole("dialog"), name).click();
+  await expect(page.getByRole("dialog")).toHaveCount(0);
+}
+
+/** Clicks a file's button, and returns the content that the browser saves. */
+async function download(page, file) {
+  const [saved] = await Promise.all([page.waitForEvent("download"), file.click()]);
+  return readFile(await saved.path(), "utf8");
+}
+
+test("a question goes from the bot to an agent, a ticket, its resolution and a survey", async ({ page, newPerson, cluster, team }) => {
+  await cluster.api("BotService/SetBot", { requestId: newId(), account: team.account, bot: { enabled: true } });
+  await expect.poll(async () => (await cluster.api("WidgetService/GetWidget", { account: team.account })).botAvailable).toBe(true);
+  const shop = await newPerson();
+  const widget = await openWidget(shop, cluster, team.account, { name: "Alex Rivera" });
+
+  await test.step("the bot hands off, and the agent creates a ticket", async () => {
+    await send(widget, "Hello");
+    await expect(transcript(widget).getByText("Bot", { exact: true })).toBeVisible();
+    await send(widget, "My suitcase did not arrive in Lisbon. I want to talk to a person.");
+    await signIn(page, cluster.url, team.agent, "/desk");
+    await goReady(page);
+    await acceptOffer(page);
+    await expect(page.getByRole("log", { name: "Transcript" })).toContainText("My suitcase did not arrive in Lisbon");
+    await button(page, "Create ticket").click();
+    await submit(page, "Create", { Subject: "Missing suitcase", Description: "Traced by the handler", Priority: "High", Assignee: team.agent });
+    await reply(page, "I have opened a ticket for you.");
+    await expect(transcript(widget)).toContainText("I have opened a ticket for you.");
+    await expect(group(page, "Tickets")).toContainText("Missing suitcase");
+    await expectAccessible(page, "desk-tickets");
+    await group(page, "Tickets").getByRole("link").click();
+  });
+
+  await test.step("the customer sees only the public reply, with its file", async () => {
+    await input(page, "Public reply").fill(`Is this your baggage tag? ${HOSTILE}`);
+    await chooseFiles(page, [textFile("tag.txt", "LIS 4471")]);
+    await expect(page.getByRole("list", { name: "Attached files" })).toContainText("1 kB");
+    await button(page, "Send and wait").click();
+    await expect(group(page, "Overview")).toContainText(/First response\s*Met\s*Resolution\s*Paused/);
+    await button(widget, "Back").click();
+    await group(widget, "Your requests").getByRole("button", { name: /Missing suitcase.*Waiting for you/ }).click();
+    await expect(transcript(widget)).toContainText("Is this your baggage tag? <img src=x");
+    await expect(transcript(widget)).not.toContainText("Traced by the handler");
+    expect(await download(shop, button(widget, "tag.txt"))).toBe("LIS 4471");
+  });
+
+  await test.step("a reply reopens the resolved ticket", async () => {
+    await button(page, "Resolve").click();
+    await expect(widget.getByPlaceholder("Reply to reopen")).toBeVisible();
+    await widget.locator("input[type=file]").setInputFiles(textFile("receipt.txt", "Blue suitcase"));
+    await expect(widget.getByRole("list", { name: "Files to send" })).toContainText("receipt.txt");
+    await input(widget, "Write a reply").fill("It has not arrived yet.");
+    await button(widget, "Send").click();
+    await expect(widget.getByText("We are working on your request.")).toBeVisible();
+    await expect(timeline(page)).toContainText("Status: Resolved → Open");
+    expect(await download(page, timeline(page).getByRole("button", { name: "receipt.txt" }))).toBe("Blue suitcase");
+  });
+
+  await test.step("the resolution brings the survey", async () => {
+    await input(page, "Public reply").fill("It is at your hotel now.");
+    await button(page, "Send and resolve").click();
+    await expect(transcript(widget)).toContainText("It is at your hotel now.");
+    await expect(widget.getByRole("radio", { name: "Great" }).first()).toBeVisible();
+    await expectAccessible(shop, "widget-ticket");
+    await widget.getByRole("radio", { name: "Great" }).first().check();
+    await button(widget, "Send rating").click();
+    await expect(widget.getByText("Thank you for your feedback.")).toBeVisible();
+    await button(widget, "Back").click();
+    await expect(group(widget, "Your requests")).toContainText("Resolved");
+    await expectAccessible(shop, "widget-tickets");
+    await group(page, "Overview").getByRole("link", { name: "Alex Rivera" }).click();
+    await expect(page.getByRole("region", { name: "Profile" }).getByRole("group", { name: "Tickets" })).toContainText(/Missing suitcase\s*Resolved/);
+  });
+});
+
+test("the settings decide where a complaint by phone goes", async ({ page, cluster, team }) => {
+  await test.step("an admin adds a department, a field, a rule and a policy", async () => {
+    await signIn(page, cluster.url, "admin", "/settings/departments");
+    await button(page, "Add a department").click();
+    await submit(page, "Save", { Name: "Billing", Key: "billing" });
+    await page.getByRole("link", { name: "Types and fields" }).click();
+    await button(page, "Add a field").click();
+    await submit(page, "Save", { Name: "Cabin", Key: "cabin", Values: "One of some options", Options: "Economy\nBusiness" });
+    await page.getByRole("link", { name: "Ticket rules" }).click();
+    await button(page, "Add a dispatch rule").click();
+    await fill(page, { Name: HOSTILE.slice(0, 28), Complaint: true, "Set: Department": "Billing", "Set: Priority": "Urgent" });
+    await expectAccessible(page, "settings-ticket-rule");
+    await submit(page, "Save");
+    await expect(page.getByRole("row", { name: "<img src=x" })).toContainText(/Type: Complaint.*Priority: Urgent · Department: Billing/);
+    await page.getByRole("link", { name: "SLA policies" }).click();
+    await button(page, "Actions for Urgent").click();
+    await page.getByRole("menuitem", { name: "Edit" }).click();
+    await submit(page, "Save", { "First response, in minutes": "30" });
+    await expect(page.getByRole("row", { name: /^Urgent/ })).toContainText("30 min");
+    await page.getByRole("link", { name: "Ticket limits" }).click();
+    await input(page, "Limit without approval").fill("25.5");
+    await button(page, "Save").click();
+    await expect(page.getByText("No unsaved changes")).toBeVisible();
+  });
+
+  await test.step("the call is logged and dispatched", async () => {
+    await page.getByRole("navigation", { name: "Main" }).getByRole("link", { name: "Tickets" }).click();
+    await button(page, "New ticket").click();
+    await submit(page, "Create", {
+      "Channel account": team.account, "Phone number or address": "+4930123456", "Customer name": "Greta Vogel",
+      Subject: "Charged twice for an upgrade", Description: HOSTILE, Type: "Complaint", Cabin: "Business",
+    });
+    await expect(input(properties(page), "Department")).toHaveValue("billing");
+    await expect(group(page, "Overview")).toContainText(/First response\s*(29|30) min left/);
+    await expect(input(properties(page), "Cabin")).toHaveValue("Business");
+    await expect(timeline(page)).toContainText("<script>alert(1)</script>");
+    await button(page, "Record a compensation").click();
+    await expect(page.getByRole("dialog")).toContainText("$25.50");
+  });
+});
+
+test("colleagues share a ticket, and a supervisor approves its compensation", async ({ page, newPerson, cluster, team }) => {
+  const request = { account: team.account, customer: "+4930654321", subject: "Wrong seat", changes: { priority: "TICKET_PRIORITY_URGENT" } };
+  const { ticket } = await cluster.api("TicketService/CreateTicket", { requestId: newId(), ...request });
+  const other = await newPerson();
+
+  await test.step("an agent mentions the supervisor, and adds a sub-task", async () => {
+    await signIn(page, cluster.url, team.agent, `/tickets/${ticket.ticketId}`);
+    await button(page, "Internal comment").click();
+    await input(page, "Internal comment").pressSequentially(`Please check @${team.supervisor.slice(0, -1)}\n`);
+    await button(page, "Add comment").click();
+    await expect(timeline(page).locator("mark")).toHaveText(`@${team.supervisor}`);
+    await button(page, "Add a sub-task").click();
+    await submit(page, "Create", { Subject: "Refund the second charge" });
+    await expect(group(page, "Sub-tasks")).toContainText("Refund the second charge");
+  });
+
+  await test.step("two edits conflict, and neither is lost", async () => {
+    await input(properties(page), "Tags").fill("refund");
+    await input(page, "Internal comment").fill("The bank has confirmed it.");
+    await signIn(other, cluster.url, team.supervisor, "/tickets/notifications");
+    const badge = other.getByRole("navigation", { name: "Main" }).getByRole("link", { name: "Tickets" }).locator(".count");
+    await expect(badge).toHaveText("1");
+    await other.getByRole("link", { name: "You were mentioned" }).click();
+    await expect(badge).toHaveCount(0);
+    await input(properties(other), "Priority").selectOption("High");
+    await button(other, "Save").click();
+    await expect(timeline(page)).toContainText("Priority: Urgent → High");
+    await button(page, "Add comment").click();
+    await expect(page.getByRole("alert")).toContainText("Sue Tanaka: Priority: Urgent → High");
+    await expect(input(page, "Internal comment")).toHaveValue("The bank has confirmed it.");
+    await expectAccessible(page, "ticket-conflict");
+    await button(page, "Add comment").click();
+    await expect(timeline(page)).toContainText("Tags: refund");
+    await expect(timeline(page).getByText("The bank has confirmed it.")).toHaveCount(1);
+    await expect(input(properties(page), "Priority")).toHaveValue("TICKET_PRIORITY_HIGH");
+  });
+
+  await test.step("a compensation above the limit needs approval", async () => {
+    await button(page, "Escalate").click();
+    await submit(page, "Escalate", { "Escalate to": "Supervisors, as a complaint", Reason: "Second complaint this month" });
+    await button(page, "Record a compensation").click();
+    await submit(page, "Save", { "Amount in USD": "60.10", Reason: "Voucher" });
+    await expect(group(page, "Compensation")).toContainText(/\$60\.10\s*Needs approval/);
+    await button(page, "Schedule a follow-up").click();
+    await submit(page, "Save", { "Date and time": new Date(Date.now() + 2 * 86_400_000).toISOString().slice(0, 16), Note: "Has the refund arrived?" });
+    await button(page, "Cancel follow-up").click();
+    await expect(group(page, "Follow-ups")).toContainText("Canceled");
+    await view(other, "Awaiting approval").click();
+    await other.getByRole("link", { name: "Wrong seat" }).click();
+    await button(other, "Approve").click();
+    await submit(other, "Approve");
+    await expect(timeline(other)).toContainText("Compensation of $60.10 · Approved");
+  });
+});
+
+test("tickets are found, linked to a problem in bulk, and resolved with it", async ({ page, cluster, team }) => {
+  const create = async (subject, customer) =>
+    (await cluster.api("TicketService/CreateTicket", { requestId: newId(), account: team.account, customer, customerName: customer, subject })).ticket;
+  const [first] = await Promise.all([create("Checkout is frozen", "Ines"), create(`Checkout ${HOSTILE} ${"W".repeat(120)}`, "Omar"), create("行李丢失", "王芳")]);
+  const rows = page.locator("tbody tr");
+  await signIn(page, cluster.url, team.supervisor, "/tickets");
+  await button(page, "New ticket").click();
+  await submit(page, "Create", { Kind: "problem", Subject: "Payment provider outage" });
+  const problemId = page.url().split("/").at(-1);
+  await button(page, "Report to the product team").click();
+  await submit(page, "Report", { Note: "Since 09:00" });
+  await expect(timeline(page)).toContainText("Reported to the product team");
+
+  await page.getByRole("searchbox", { name: "Search tickets" }).fill("checkout");
+  await expect(rows).toHaveCount(2);
+  await button(page, "Save as a view").click();
+  await submit(page, "Save", { Name: "Checkout" });
+  await expect(view(page, "Checkout 2")).toHaveAttribute("aria-current", "page");
+
+  await input(page, "Select all tickets on this page").check();
+  await expectAccessible(page, "tickets");
+  const changes = { priority: "TICKET_PRIORITY_URGENT" };
+  await cluster.api("TicketService/UpdateTicket", { requestId: newId(), ticketId: first.ticketId, revision: first.revision, changes });
+  await button(page, "Edit").click();
+  await fill(page, { Problem: problemId });
+  await button(page, "Save").click();
+  await expect(page.getByRole("dialog", { name: "1 ticket was not changed" })).toContainText("Checkout is frozen");
+  await submit(page, "Close");
+  await expect(rows.filter({ hasText: "Checkout is frozen" })).toContainText("Urgent");
+  await button(page, "Edit").click();
+  await submit(page, "Save", { Problem: problemId });
+
+  await view(page, "Problems").click();
+  await page.getByRole("link", { name: "Payment provider outage" }).click();
+  await expect(group(page, "Linked tickets")).toContainText("2 tickets");
+  await button(page, "Resolution").click();
+  await input(page, "Resolution").fill("Payments work again.");
+  await button(page, "Send and resolve").click();
+  await expect(group(page, "Linked tickets").getByText("Resolved")).toHaveCount(2);
+  await group(page, "Linked tickets").getByRole("link", { name: "Checkout is frozen" }).click();
+  await expect(timeline(page)).toContainText("Payments work again.");
+  await expect(group(page, "Problem")).toContainText("Payment provider outage");
+});
