@@ -124,7 +124,8 @@ impl Client {
         gate
     }
 
-    /// Tries the endpoints in order until one succeeds or the time is up.
+    /// Tries the endpoints in order until one succeeds. Each but the last gets half of the remaining
+    /// time, so one that hangs leaves time for the others.
     async fn first_success<O: Operation>(
         &self,
         endpoints: &[Endpoint],
@@ -134,16 +135,17 @@ impl Client {
         let deadline = Instant::now() + timeout;
         let message = "no model endpoint may receive the data of this channel account";
         let mut refused = refusal(ErrorReason::NotAllowed, message);
-        for endpoint in endpoints {
-            let failure = match self.attempt(endpoint, request, deadline, false).await {
+        for (at, endpoint) in endpoints.iter().enumerate() {
+            let until = match at + 1 == endpoints.len() {
+                true => deadline,
+                false => deadline - deadline.saturating_duration_since(Instant::now()) / 2,
+            };
+            let failure = match self.attempt(endpoint, request, until, false).await {
                 Ok(output) => return Ok(output),
                 Err(failure) => failure,
             };
             let message = format!("the model endpoint {} failed: {failure}", endpoint.name);
             refused = refusal(ErrorReason::NodeUnreachable, message);
-            if matches!(failure, Failure::Timeout) {
-                break;
-            }
         }
         Err(refused)
     }

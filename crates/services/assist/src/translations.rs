@@ -33,7 +33,7 @@ impl Entity for Translation {
     fn id(&self) -> String {
         match self.sequence {
             0 => format!("{}/r{}", self.conversation_id, self.message_id),
-            sequence => format!("{}/m{sequence:010}", self.conversation_id),
+            sequence => format!("{}/m{sequence:010}/{}", self.conversation_id, self.language),
         }
     }
 
@@ -103,6 +103,25 @@ impl Assist {
         })
     }
 
+    /// Deletes a new record if its conversation is gone, because an erasure that ran while the model
+    /// worked has missed it.
+    async fn discard_if_erased(
+        &self,
+        record: &Translation,
+        call: &ForwardCall,
+    ) -> Result<(), Refusal> {
+        let (cell, id) = locate(&record.conversation_id)?;
+        let Err(refused) = self.readable(&id, call).await else {
+            return Ok(());
+        };
+        if refused.reason() == ErrorReason::ConversationNotFound {
+            let mut writes = Transaction::default();
+            writes.delete::<Translation>(&record.id());
+            self.context.store.commit(cell, writes).await?;
+        }
+        Err(refused)
+    }
+
     async fn page(
         &self,
         conversation_id: &str,
@@ -156,14 +175,15 @@ async fn translate_message(
     };
     let store = &assist.context.store;
     let translation = match store.get::<Translation>(cell, &wanted.id()).await? {
-        Some(found) if found.value.language == wanted.language => found.value,
-        _ => {
+        Some(found) => found.value,
+        None => {
             let translation = assist
                 .translate(&conversation, &message.text, wanted)
                 .await?;
             let mut writes = Transaction::default();
             writes.put(&translation);
             store.commit(cell, writes).await?;
+            assist.discard_if_erased(&translation, call).await?;
             translation
         }
     };
@@ -199,13 +219,14 @@ async fn translate_reply(
     let (store, key) = (&assist.context.store, wanted.id());
     let mut found = store.get::<Translation>(cell, &key).await?;
     if found.is_none() {
+        let translation = assist
+            .translate(&conversation, &request.text, wanted)
+            .await?;
         let mut writes = Transaction::default();
-        writes.create(
-            &assist
-                .translate(&conversation, &request.text, wanted)
-                .await?,
-        );
-        store.commit(cell, writes).await?;
+        writes.create(&translation);
+        if store.commit(cell, writes).await?.is_some() {
+            assist.discard_if_erased(&translation, call).await?;
+        }
         // A concurrent attempt may have stored its translation first.
         found = store.get(cell, &key).await?;
     }

@@ -153,7 +153,10 @@ impl Service {
         let models = self.context.links.models.get().ok()?;
         let call = async {
             let reply = models.chat(&request).await.map_err(|it| it.message)?;
-            llm::check(reply, &request, sources, &session.last_answer)
+            // A customer can provoke a bad reply, so it does not count against the circuit.
+            let checked = llm::check(reply, &request, sources, &session.last_answer);
+            let answer = logged(&request.account, Ok(checked));
+            Ok(answer.unwrap_or(Answer::Missing(Reason::BotFailed)))
         };
         self.guarded(turn, deadline, call).await
     }

@@ -5,7 +5,11 @@
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use proto_api::v1::{ConversationSummary, KeepWaitingRequest, Refusal};
+use proto_api::v1::author::Kind as AuthorKind;
+use proto_api::v1::customer_transcript_item::Content;
+use proto_api::v1::{
+    ConversationSummary, CustomerTranscriptItem, GetTranscriptRequest, KeepWaitingRequest, Refusal,
+};
 use proto_internal::raft::v1::bot_action_request::Action;
 use schedule::OpeningState;
 use service_kit::{Address, Event, NewTicket, TicketOrigin, Transaction};
@@ -13,6 +17,8 @@ use tokio::time::timeout;
 use types::ids::QueueId;
 
 use crate::Service;
+use crate::intent::{self, Intent};
+use crate::model::INPUT_BYTES_MAX;
 use crate::stored::{Reason, Session, Stage};
 use crate::texts::{self, join};
 use crate::turn::is_permanent;
@@ -88,10 +94,17 @@ impl Service {
                 _ => session.set_stage(Stage::ToClosedQueue),
             }
         }
+        let is_closing = matches!(session.stage(), Stage::ToClose | Stage::ToTicket);
+        let is_interrupted = is_closing && self.has_unread(&session).await?;
+        if is_interrupted {
+            self.keep_open(conversation, &mut session);
+        }
         let stage = session.stage();
         let note = (stage != Stage::ToClose).then(|| ("note", Action::Note(session.note())));
         let message = self.last_message(conversation, &session, &ticket);
-        let reply = (!message.is_empty()).then_some(("last", Action::Reply(message)));
+        // An earlier attempt may have said goodbye under the usual name.
+        let name = if is_interrupted { "kept-open" } else { "last" };
+        let reply = (!message.is_empty()).then_some((name, Action::Reply(message)));
         let act = |(name, action): (&str, Action), writes| {
             self.act(cell, conversation, (name.to_owned(), action), writes)
         };
@@ -127,6 +140,40 @@ impl Service {
             false => writes.delete::<Session>(&session.conversation_id),
         };
         act(action, writes).await
+    }
+
+    /// Returns true if the customer has written more than thanks since the last turn began.
+    async fn has_unread(&self, session: &Session) -> Result<bool, Refusal> {
+        let request = GetTranscriptRequest {
+            conversation_id: session.conversation_id.clone(),
+            after_sequence: session.handled_sequence,
+            ..GetTranscriptRequest::default()
+        };
+        let page = self.context.api.call_as_system(&request).await?;
+        let needs_answer = |item: CustomerTranscriptItem| {
+            let Some(Content::Message(message)) = item.content else {
+                return false;
+            };
+            let intent = intent::of(&texts::shorten(&message.text, INPUT_BYTES_MAX));
+            let is_thanks = matches!(intent, Some(Intent::Thanks | Intent::Yes));
+            message.author.unwrap_or_default().kind() == AuthorKind::Customer
+                && !(is_thanks && message.attachments.is_empty())
+        };
+        Ok(page.has_more || page.items.into_iter().any(needs_answer))
+    }
+
+    /// Turns an ending that would close the conversation into a handoff.
+    fn keep_open(&self, conversation: &ConversationSummary, session: &mut Session) {
+        if session.stage() == Stage::ToClose {
+            session.set_reason(Reason::LowConfidence);
+        }
+        if session.farewell == texts::GOODBYE.of(&session.language) {
+            session.farewell.clear();
+        }
+        session.set_stage(match self.closure(&conversation.queue) {
+            Some(_) => Stage::ToClosedQueue,
+            None => Stage::ToQueue,
+        });
     }
 
     fn last_message(

@@ -18,11 +18,12 @@ use service_kit::testing::{self, FixedCluster, MemoryStore};
 use service_kit::{
     Address, ArticleMatch, ArticleQuery, ChatReply, ChatRequest, Crm, CrmOrder, Dispatcher,
     Embeddings, Event, Knowledge, Models, NewTicket, Registry, Runner, ServiceContext, Tickets,
+    Transaction,
 };
 use tokio::time::{Instant, sleep};
 
 use crate::model_test::article;
-use crate::stored::{Session, Wakeup};
+use crate::stored::{Reason, Session, Stage, Wakeup};
 use crate::{register, v1};
 
 const ACCOUNT: &str = "night";
@@ -352,14 +353,17 @@ async fn model_that_has_no_answer_or_invents_a_link_hands_off() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn slow_looping_and_rambling_bots_lead_to_the_queue_and_open_the_circuit() {
+async fn failing_bots_lead_to_the_queue_and_only_slow_ones_open_the_circuit() {
     let it = Fixture::new(enabled(v1::BotKind::Llm)).await;
     let looping = it.open();
     it.say(&looping, "bags: Two.").await;
     let failures = [
         (looping, "which bags: Two."),
-        (it.open(), "bags: slow"),
         (it.open(), "bags: endless"),
+        (it.open(), "bags: endless"),
+        (it.open(), "bags: slow"),
+        (it.open(), "bags: slow"),
+        (it.open(), "bags: slow"),
         (it.open(), "bags: Skipped."),
     ];
     let began = Instant::now();
@@ -369,8 +373,8 @@ async fn slow_looping_and_rambling_bots_lead_to_the_queue_and_open_the_circuit()
         assert!(found.notes[0].contains("the bot failed"), "{text}");
         assert!(!it.has_records(&id).await);
     }
-    assert_eq!(it.world.prompts.lock().len(), 4);
-    tokio::time::sleep_until(began + Duration::from_secs(45)).await;
+    assert_eq!(it.world.prompts.lock().len(), 7);
+    tokio::time::sleep_until(began + Duration::from_secs(65)).await;
     assert!(it.say(&it.open(), "bags: Back.").await.replies[0].starts_with("Back."));
 }
 
@@ -479,4 +483,20 @@ async fn stale_and_invalid_settings_are_refused() {
         assert_eq!(refused, Err(ErrorReason::FieldInvalid));
     }
     assert_eq!(it.call(&v1::ListBotsRequest {}).await.unwrap().bots, stored);
+}
+
+#[tokio::test(start_paused = true)]
+async fn message_during_the_last_turn_is_handed_off_unless_it_is_thanks() {
+    let it = Fixture::new(enabled(v1::BotKind::BuiltIn)).await;
+    for (text, expected) in [("Thanks!", Closed), ("And my visa?", Queued)] {
+        let (id, store) = (it.open(), &it.context.store);
+        it.say(&id, "bags").await;
+        let mut session = store.get::<Session>(1, &id).await.unwrap().unwrap().value;
+        session.set_reason(Reason::Resolved);
+        session.set_stage(Stage::ToClose);
+        let mut writes = Transaction::default();
+        writes.put(&session);
+        store.commit(1, writes).await.unwrap();
+        assert_eq!(it.say(&id, text).await.summary.state(), expected, "{text}");
+    }
 }

@@ -1,15 +1,19 @@
 //! Limits the work that anonymous callers can cause on one node.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 /// How many operations a budget allows in a burst.
 pub(crate) const BURST: u32 = 30;
 /// Maximum number of anonymous reads in progress, which leaves room in the compute pool's queue.
 pub(crate) const READS_MAX: usize = 16;
+/// Maximum number of image reads in progress. They can wait for other nodes, so they have their own
+/// limit.
+const IMAGES_MAX: usize = 16;
 
 pub(crate) struct Budgets {
     /// Writes to the control group.
@@ -18,7 +22,8 @@ pub(crate) struct Budgets {
     pub(crate) failed_searches: Budget,
     /// Calls to the embeddings endpoint on behalf of search boxes.
     pub(crate) embeddings: Budget,
-    pub(crate) reads: Semaphore,
+    pub(crate) reads: Arc<Semaphore>,
+    pub(crate) images: Arc<Semaphore>,
 }
 
 impl Default for Budgets {
@@ -27,7 +32,32 @@ impl Default for Budgets {
             votes: Budget::per_second(2),
             failed_searches: Budget::per_second(5),
             embeddings: Budget::per_second(10),
-            reads: Semaphore::new(READS_MAX),
+            reads: Arc::new(Semaphore::new(READS_MAX)),
+            images: Arc::new(Semaphore::new(IMAGES_MAX)),
+        }
+    }
+}
+
+/// An anonymous request's permit. The default is for other callers, who need none.
+#[derive(Clone, Default)]
+pub(crate) struct Turn {
+    _permit: Option<Arc<OwnedSemaphorePermit>>,
+}
+
+impl Turn {
+    pub(crate) async fn wait(permits: &Arc<Semaphore>) -> Self {
+        let permit = permits.clone().acquire_owned().await;
+        Self {
+            _permit: permit.ok().map(Arc::new),
+        }
+    }
+
+    /// Makes a compute job hold the permit, because a queued job outlives a dropped request.
+    pub(crate) fn hold<T, F: FnOnce() -> T>(&self, job: F) -> impl FnOnce() -> T + use<T, F> {
+        let turn = self.clone();
+        move || {
+            let _turn = turn;
+            job()
         }
     }
 }
@@ -56,5 +86,20 @@ impl Budget {
             *full_at = next;
         }
         is_allowed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_job_holds_the_permit_of_a_dropped_request() {
+        let permits = Arc::new(Semaphore::new(1));
+        let turn = Turn::wait(&permits).await;
+        let job = turn.hold(|| permits.available_permits());
+        drop(turn);
+        assert_eq!(job(), 0);
+        assert_eq!(permits.available_permits(), 1);
     }
 }

@@ -47,14 +47,14 @@ pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
     handlers.add::<v1::ListFailedSearchesRequest>(|it, _, call| Box::pin(it.list_failed(call)));
 }
 
-/// Returns a query in lowercase, without the words that contain `@` or more than two digits.
+/// Returns a query in lowercase, without the words that contain `@` or a digit.
 fn masked(query: &str) -> String {
     let folded: String = unicode_text::fold(query.chars().take(2 * QUERY_CHARS_MAX)).collect();
     let line = normalize::metadata(&folded);
     let characters = Vec::from_iter(line.chars());
     let mut masked = String::new();
     for run in characters.chunk_by(|a, b| a.is_ascii_graphic() && b.is_ascii_graphic()) {
-        match run.contains(&'@') || run.iter().filter(|it| it.is_ascii_digit()).count() > 2 {
+        match run.iter().any(|it| *it == '@' || it.is_numeric()) {
             true => masked.push('…'),
             false => masked.extend(run),
         }
@@ -168,5 +168,15 @@ impl Service {
             }
             scan.cursor = page.next_cursor;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_number_in_short_groups_is_masked() {
+        assert_eq!(masked("Call 06 12 34 56 78"), "call … … … … …");
     }
 }

@@ -27,6 +27,7 @@ use requests::errors::{exhausted, not_found};
 use tokio::time::timeout;
 
 use self::pages::Page;
+use crate::budget::Turn;
 use crate::model::{self, split_id};
 use crate::{Service, budget, language, read, search, v1, votes};
 
@@ -48,8 +49,12 @@ pub(crate) fn router(service: Arc<Service>) -> Router {
 async fn serve(State(service): State<Arc<Service>>, request: Request) -> Response {
     let (request, _) = request.into_parts();
     let respond = async {
-        let _turn = service.budgets.reads.acquire().await;
-        service.respond(&request).await
+        let permits = match segments(&request)[..] {
+            ["images", _] => &service.budgets.images,
+            _ => &service.budgets.reads,
+        };
+        let turn = Turn::wait(permits).await;
+        service.respond(&request, &turn).await
     };
     let busy = |_| Err(exhausted("help center requests", budget::READS_MAX));
     let response = timeout(REQUEST_WAIT, respond).await.unwrap_or_else(busy);
@@ -99,7 +104,7 @@ fn preferences(request: &Parts) -> Vec<String> {
 }
 
 impl Service {
-    async fn respond(&self, request: &Parts) -> Result<Response, Refusal> {
+    async fn respond(&self, request: &Parts, turn: &Turn) -> Result<Response, Refusal> {
         let cached = |content_type: String| {
             let caching = (header::CACHE_CONTROL, "private, max-age=600".to_owned());
             [(header::CONTENT_TYPE, content_type), caching]
@@ -115,9 +120,11 @@ impl Service {
                 let (content_type, bytes) = self.image(id).await?;
                 Ok((cached(content_type), bytes).into_response())
             }
-            (false, []) => self.overview(request).await,
-            (false, [tag]) if language::normalize(tag).is_some() => self.overview(request).await,
-            (false, [tag, slug]) => self.article(request, &format!("{slug}.{tag}")).await,
+            (false, []) => self.overview(request, turn).await,
+            (false, [tag]) if language::normalize(tag).is_some() => {
+                self.overview(request, turn).await
+            }
+            (false, [tag, slug]) => self.article(request, &format!("{slug}.{tag}"), turn).await,
             (true, [tag, slug]) => {
                 let is_helpful = match parameter(request, "helpful").as_deref() {
                     Some("yes") => true,
@@ -153,7 +160,7 @@ impl Service {
         Some(address)
     }
 
-    async fn overview(&self, request: &Parts) -> Result<Response, Refusal> {
+    async fn overview(&self, request: &Parts, turn: &Turn) -> Result<Response, Refusal> {
         let all = self.public_entries().await?;
         let available = BTreeSet::from_iter(all.iter().map(|it| split_id(&it.id).1));
         let (available, wanted) = (Vec::from_iter(available), preferences(request));
@@ -170,7 +177,7 @@ impl Service {
                 account: String::new(),
             };
             let found = self
-                .search_box(&search, search::Scope::Unrestricted)
+                .search_box(&search, search::Scope::Unrestricted, turn)
                 .await?;
             return Ok(Html(page.results(&search.query, &found)).into_response());
         }
@@ -187,10 +194,10 @@ impl Service {
             let listed = page.category(&category, &entries, number.unwrap_or(1));
             listed.ok_or_else(|| not_found("category", ""))
         };
-        Ok(Html(self.context.env.compute.run(render).await?).into_response())
+        Ok(Html(self.context.env.compute.run(turn.hold(render)).await?).into_response())
     }
 
-    async fn article(&self, request: &Parts, id: &str) -> Result<Response, Refusal> {
+    async fn article(&self, request: &Parts, id: &str, turn: &Turn) -> Result<Response, Refusal> {
         let records = self.context.store.local_control();
         let text = read::public(&records, id)?;
         let mut ids = read::translations(&records, id)?;
@@ -200,7 +207,7 @@ impl Service {
         let versions = (ids.iter()).map(|id| (split_id(id).1.to_owned(), model::path(id)));
         let page = Page::new(split_id(id).1, versions.collect());
         let has_voted = parameter(request, "voted").is_some();
-        let markup = self.render(&text).await;
+        let markup = self.render(&text, turn).await;
         Ok(Html(page.article(&text, &markup, has_voted)).into_response())
     }
 }

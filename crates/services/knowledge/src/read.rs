@@ -9,6 +9,7 @@ use requests::limits::PageLimits;
 use requests::methods::Handlers;
 use service_kit::{Entity as _, Order, Scan, Snapshot, Stored};
 
+use crate::budget::Turn;
 use crate::model::{self, split_id, text_id};
 use crate::stored::{Article, Text, Votes};
 use crate::v1::{self, ArticleState, Markup};
@@ -103,10 +104,10 @@ impl Service {
         }
     }
 
-    pub(crate) async fn render(&self, text: &Text) -> Vec<Markup> {
+    pub(crate) async fn render(&self, text: &Text, turn: &Turn) -> Vec<Markup> {
         let (body, id) = (text.body.clone(), text.article_id.clone());
         let parse = move || markdown::parse(&body, split_id(&id).1);
-        self.context.env.compute.run(parse).await
+        self.context.env.compute.run(turn.hold(parse)).await
     }
 
     fn list(&self, request: &v1::ListArticlesRequest) -> Result<v1::ListArticlesResponse, Refusal> {
@@ -151,7 +152,7 @@ impl Service {
         };
         let text = records.get::<Text>(&wanted)?;
         let text = (text.ok_or_else(|| not_found("article_version", &wanted))?).value;
-        let mut markup = self.render(&text).await;
+        let mut markup = self.render(&text, &Turn::default()).await;
         self.sign_images(&mut markup);
         let mut versions = Vec::new();
         for version in &article.versions {
@@ -177,9 +178,9 @@ impl Service {
         &self,
         request: &v1::GetHelpArticleRequest,
     ) -> Result<v1::GetHelpArticleResponse, Refusal> {
-        let _turn = self.budgets.reads.acquire().await;
+        let turn = Turn::wait(&self.budgets.reads).await;
         let text = public(&self.context.store.local_control(), &request.article_id)?;
-        let markup = self.render(&text).await;
+        let markup = self.render(&text, &turn).await;
         let article = v1::HelpArticle {
             language: split_id(&text.article_id).1.to_owned(),
             url: self.origin() + &model::path(&text.article_id),

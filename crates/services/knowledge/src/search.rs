@@ -21,6 +21,7 @@ use service_kit::{
     ArticleMatch, ArticleQuery, Entity as _, Knowledge, Snapshot, Stored, principal,
 };
 
+use crate::budget::Turn;
 use crate::catalog::{Catalog, Entry, Found, Search, Source};
 use crate::model::{self, split_id, text_id};
 use crate::stored::{Article, Publication, Text, Votes};
@@ -162,7 +163,12 @@ impl Service {
     }
 
     /// Returns the matches, and whether embeddings took part.
-    async fn find(&self, search: Search, scope: Scope<'_>) -> Result<(Vec<Found>, bool), Refusal> {
+    async fn find(
+        &self,
+        search: Search,
+        scope: Scope<'_>,
+        turn: &Turn,
+    ) -> Result<(Vec<Found>, bool), Refusal> {
         if unicode_text::is_blank(&search.text) {
             return Ok((Vec::new(), false));
         }
@@ -170,6 +176,7 @@ impl Service {
         let embedding = (self.embed_question(&indexed, scope, search.question())).await;
         let is_semantic = embedding.is_some();
         let job = move || indexed.catalog.search_with(&search, embedding.as_ref());
+        let job = turn.hold(job);
         let mut found = self.context.env.compute.run(job).await.map_err(failed)?;
         let records = self.context.store.local_control();
         found.retain(|it| is_current(&records, &it.entry));
@@ -181,6 +188,7 @@ impl Service {
         &self,
         request: &v1::SearchHelpRequest,
         scope: Scope<'_>,
+        turn: &Turn,
     ) -> Result<Vec<Arc<Entry>>, Refusal> {
         let search = Search {
             text: request.query.clone(),
@@ -192,7 +200,7 @@ impl Service {
             true => scope,
             false => Scope::Unknown,
         };
-        let (found, _) = self.find(search, semantic_scope).await?;
+        let (found, _) = self.find(search, semantic_scope, turn).await?;
         if request.submitted && !found.iter().any(|it| it.is_good) {
             (self.record_failure(scope, &request.query, &request.language)).await;
         }
@@ -200,7 +208,12 @@ impl Service {
     }
 
     /// Returns the public articles with the best votes, in the language that suits the reader.
-    async fn most_helpful(&self, tag: &str, limit: usize) -> Result<Vec<Arc<Entry>>, Refusal> {
+    async fn most_helpful(
+        &self,
+        tag: &str,
+        limit: usize,
+        turn: &Turn,
+    ) -> Result<Vec<Arc<Entry>>, Refusal> {
         let (entries, records) = (
             self.public_entries().await?,
             self.context.store.local_control(),
@@ -219,7 +232,7 @@ impl Service {
             entries.truncate(limit);
             entries
         };
-        Ok(self.context.env.compute.run(job).await)
+        Ok(self.context.env.compute.run(turn.hold(job)).await)
     }
 
     async fn help(
@@ -227,14 +240,15 @@ impl Service {
         request: &v1::SearchHelpRequest,
     ) -> Result<v1::SearchHelpResponse, Refusal> {
         validate::name_or_empty("account", &request.account)?;
-        let _turn = self.budgets.reads.acquire().await;
+        let turn = Turn::wait(&self.budgets.reads).await;
         let scope = match request.account.as_str() {
             "" => Scope::Unknown,
             account => Scope::Account(account),
         };
+        let limit = RESULTS.size(request.limit);
         let entries = match unicode_text::is_blank(&request.query) {
-            true => (self.most_helpful(&request.language, RESULTS.size(request.limit))).await?,
-            false => self.search_box(request, scope).await?,
+            true => self.most_helpful(&request.language, limit, &turn).await?,
+            false => self.search_box(request, scope, &turn).await?,
         };
         let origin = self.origin();
         let describe = |entry: &Arc<Entry>| v1::HelpArticle {
@@ -273,7 +287,7 @@ impl Service {
         let scope = account
             .as_deref()
             .map_or(Scope::Unrestricted, Scope::Account);
-        let (found, semantic) = self.find(search, scope).await?;
+        let (found, semantic) = self.find(search, scope, &Turn::default()).await?;
         let (records, mut hits) = (self.context.store.local_control(), Vec::new());
         for found in found {
             let Some(article) = records.get::<Article>(&found.entry.id)? else {
@@ -304,7 +318,7 @@ impl Knowledge for Service {
             limit: query.limit.min(RESULTS.max),
         };
         let scope = Scope::Account(&query.account);
-        let (found, _) = self.find(search, scope).await?;
+        let (found, _) = self.find(search, scope, &Turn::default()).await?;
         let is_confident =
             |it: &Found| it.confidence_percent >= ArticleMatch::DEFAULT_THRESHOLD_PERCENT;
         if query.record_miss && !found.iter().any(is_confident) {
@@ -316,8 +330,9 @@ impl Knowledge for Service {
             let Ok(text) = read::public(&records, &found.entry.id) else {
                 continue;
             };
+            let markup = self.render(&text, &Turn::default()).await;
             matches.push(ArticleMatch {
-                text: markdown::plain_text(&self.render(&text).await, Some(&origin)),
+                text: markdown::plain_text(&markup, Some(&origin)),
                 url: format!("{origin}{}", model::path(&text.article_id)),
                 id: text.article_id,
                 title: text.title,

@@ -1,7 +1,8 @@
 //! Optional semantic search: compares the embedding of a question with one for each article.
 //!
 //! Each node computes the articles' embeddings in the background after a search, and keeps them in
-//! memory. Until it has all of them, and whenever the endpoint fails, search uses keywords alone.
+//! memory. Until it has all of them, and whenever the endpoint fails, search uses keywords alone. An
+//! article that the endpoint rejects is found only by its keywords.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +30,7 @@ const ARTICLES_WAIT: Duration = Duration::from_secs(30);
 /// The pause after a failure, before a search can start another attempt.
 const FAILURE_PAUSE: Duration = Duration::from_secs(10);
 
-/// A vector of unit length.
+/// A vector of unit length, or an empty one for an article that the endpoint has rejected.
 #[derive(Clone)]
 pub(crate) struct Embedding {
     model: Arc<str>,
@@ -115,7 +116,7 @@ impl Service {
                 let mut missing = indexed.catalog.entries.clone();
                 missing.retain(|entry| lacks(entry, &model));
                 for entries in missing.chunks(ARTICLES_PER_CALL) {
-                    embed_articles(&*models, &records, entries, &model).await?;
+                    embed_accepted(&*models, &records, entries, &model).await?;
                 }
                 Ok::<_, Refusal>(())
             };
@@ -139,6 +140,39 @@ impl Service {
 
 fn lacks(entry: &Entry, model: &str) -> bool {
     (entry.embedding.lock().as_ref()).is_none_or(|it| *it.model != *model)
+}
+
+/// Embeds articles together, or else one by one. An article that fails while the endpoint accepts
+/// another text gets an empty vector, so it is not sent again until it changes.
+async fn embed_accepted(
+    models: &dyn Models,
+    records: &Snapshot,
+    entries: &[Arc<Entry>],
+    model: &str,
+) -> Result<(), Refusal> {
+    if embed_articles(models, records, entries, model)
+        .await
+        .is_ok()
+    {
+        return Ok(());
+    }
+    for entry in entries {
+        let alone = std::slice::from_ref(entry);
+        let Err(refused) = embed_articles(models, records, alone, model).await else {
+            continue;
+        };
+        let probe = ["test".to_owned()];
+        if models.embed(None, &probe, ARTICLES_WAIT).await?.model != model {
+            return Err(refused);
+        }
+        let article = entry.id.as_str();
+        tracing::warn!(article, "cannot embed an article; only keywords find it");
+        *entry.embedding.lock() = Some(Embedding {
+            model: model.into(),
+            vector: Arc::default(),
+        });
+    }
+    Ok(())
 }
 
 async fn embed_articles(

@@ -36,6 +36,7 @@ const STAFF: FixedStaff = FixedStaff(&[
 #[derive(Default)]
 struct World {
     images: Mutex<BTreeMap<String, Bytes>>,
+    are_images_stuck: AtomicBool,
     has_model: AtomicBool,
     is_model_down: AtomicBool,
     embedded: Mutex<Vec<String>>,
@@ -55,6 +56,9 @@ impl KeptFiles for World {
     }
 
     async fn get_image(&self, id: &str) -> Result<(Attachment, Bytes), Refusal> {
+        if self.are_images_stuck.load(Relaxed) {
+            std::future::pending::<()>().await;
+        }
         let bytes = self.images.lock().get(id).cloned();
         Ok((Attachment::default(), bytes.ok_or(not_found("file", id))?))
     }
@@ -81,7 +85,7 @@ impl Models for World {
         texts: &[String],
         _: Duration,
     ) -> Result<Embeddings, Refusal> {
-        if self.is_model_down.load(Relaxed) {
+        if self.is_model_down.load(Relaxed) || texts.iter().any(|it| it == "Rejected") {
             return Err(internal("down"));
         }
         self.embedded.lock().extend_from_slice(texts);
@@ -515,6 +519,40 @@ async fn embeddings_find_synonyms_within_residency_and_keywords_remain_when_they
     assert_eq!(*it.world.embedded.lock(), ["Seats", "Pick one."]);
     it.world.is_model_down.store(true, Relaxed);
     assert_eq!(it.find("bag").await, ["Bags"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rejected_article_does_not_disable_semantic_search_and_an_outage_skips_none() {
+    let it = fixture();
+    for title in ["Bags", "Rejected", "Pets"] {
+        let id = format!("{}.en", title.to_lowercase());
+        it.publish(&id, content(title, title)).await;
+    }
+    it.world.has_model.store(true, Relaxed);
+    for is_down in [true, false] {
+        it.world.is_model_down.store(is_down, Relaxed);
+        assert_eq!(it.find("puppy").await, [""; 0]);
+        drop(it.service.cache.embedding.lock().await);
+    }
+    assert_eq!(it.find("puppy").await, ["Pets"]);
+    assert!(it.find("rejected").await.iter().any(|it| it == "Rejected"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_images_do_not_delay_pages() {
+    let it = fixture();
+    let upload = v1::UploadArticleImageRequest { data: "map".into() };
+    let path = it.call("mia", upload).await.unwrap().path;
+    it.publish("a.en", content("A", &format!("![map]({path})")))
+        .await;
+    it.world.are_images_stuck.store(true, Relaxed);
+    let images = futures::future::join_all((0..budget::READS_MAX).map(|_| it.page(&path)));
+    let page = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        tokio::time::timeout(Duration::from_secs(1), it.page("/help/en/a")).await
+    };
+    let (images, page) = futures::future::join(images, page).await;
+    assert_eq!((images[0].0, page.unwrap().0), (429, 200));
 }
 
 #[test]

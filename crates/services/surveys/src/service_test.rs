@@ -375,6 +375,7 @@ async fn customer_on_a_channel_receives_one_link_a_day_and_thanks_in_their_langu
 async fn resolved_ticket_has_a_survey_that_is_exported_and_erased_with_its_customer() {
     let it = Fixture::start();
     it.emit("ticket.resolved", TICKET, "internal").await;
+    it.emit("ticket.resolved", TICKET, "answered").await;
     let given = answers([1, 0], "Too slow");
     let refused = it.answer(TICKET, given.clone()).await;
     assert_eq!(refused, Err(ErrorReason::NotFound));

@@ -46,7 +46,10 @@ impl Worker for Surveys {
         let step = match event.kind.as_str() {
             "conversation.rated" => Step::Import,
             "conversation.closed" if self.settings(fact("account"))?.invitations => Step::Open,
-            "ticket.resolved" if fact("internal") != "true" => Step::Open,
+            // A ticket that was answered in a conversation has that conversation's survey.
+            "ticket.resolved" if fact("internal") != "true" && fact("answered") != "true" => {
+                Step::Open
+            }
             _ => return Ok(()),
         };
         let is_here = model::locate(&event.subject).is_ok_and(|(cell, _)| cell == group);
@@ -224,6 +227,7 @@ impl Surveys {
         let mut survey = read.value.clone();
         if survey.follow_up_ticket_id.is_empty() {
             let ticket = NewTicket {
+                // The ticket service finds a surveyed ticket by this key.
                 key: format!("survey/{id}"),
                 origin: TicketOrigin::Survey,
                 customer: survey.address(),

@@ -1,15 +1,18 @@
 //! Escalation, problem reports, compensations and follow-up contacts.
 
 use proto_api::v1::Refusal;
+use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{not_found, permission_denied};
 use requests::methods::Handlers;
+use service_kit::{Stored, principal};
 
 use crate::check::{self, require};
-use crate::edit::Edit;
+use crate::edit::{Actor, Edit};
+use crate::entities::{PAYOUT_WINDOW_MS, customer_key};
 use crate::model::{TIER_MAX, label, not_allowed};
-use crate::stored::{Job, JobKind};
+use crate::stored::{Job, JobKind, Payout, Payouts};
 use crate::v1::{self, CompensationState, EntryKind, FieldChange, FollowUpState, NotificationKind};
-use crate::{DAY_MS, Shared};
+use crate::{DAY_MS, Service, Shared};
 
 /// Maximum number of compensations, and of follow-ups, of one ticket.
 const ITEMS_MAX: usize = 20;
@@ -32,11 +35,9 @@ pub(crate) fn declare(handlers: &mut Handlers<Shared>) {
     }
     change!(EscalateTicketRequest, EscalateTicketResponse, escalate);
     change!(ReportProblemRequest, ReportProblemResponse, report);
-    change!(
-        RequestCompensationRequest,
-        RequestCompensationResponse,
-        compensate
-    );
+    handlers.add::<v1::RequestCompensationRequest>(|service, request, call| {
+        Box::pin(request_compensation(service, request, call))
+    });
     change!(
         DecideCompensationRequest,
         DecideCompensationResponse,
@@ -127,7 +128,53 @@ fn announce(edit: &mut Edit, event: &str, it: &v1::Compensation) {
     edit.emit(event, &data);
 }
 
-fn compensate(edit: &mut Edit, request: &v1::RequestCompensationRequest) -> Result<(), Refusal> {
+async fn request_compensation(
+    service: &Service,
+    request: &v1::RequestCompensationRequest,
+    call: &ForwardCall,
+) -> Result<v1::RequestCompensationResponse, Refusal> {
+    let (caller, (cell, _)) = (principal(call)?, service.locate(&request.ticket_id)?);
+    let store = &service.context.store;
+    let rule = || async {
+        let (_, found) = service.visible(&request.ticket_id, caller).await?;
+        let key = customer_key(&found.value.ticket().identity());
+        let payouts = store.get::<Payouts>(cell, &key).await?;
+        let policy = service.policy()?;
+        let mut edit = Edit::new(&policy, found, Actor::of(caller, &policy));
+        compensate(&mut edit, request, payouts.as_ref())?;
+        Ok(edit.finish())
+    };
+    let ticket = Some(store.write(call, (cell, &request.request_id), rule).await?);
+    Ok(v1::RequestCompensationResponse { ticket })
+}
+
+/// Adds an amount to the customer's recent payouts and returns true, unless they would exceed the
+/// limit. Concurrent requests on different tickets conflict on this record.
+fn pay_out(edit: &mut Edit, read: Option<&Stored<Payouts>>, mut amount_minor: u64) -> bool {
+    let wall_ms = edit.policy.now_ms;
+    let mut days = read.map(|it| it.value.days.clone()).unwrap_or_default();
+    days.retain(|it| wall_ms < it.wall_ms + PAYOUT_WINDOW_MS);
+    let total = days.iter().map(|it| it.amount_minor).sum::<u64>() + amount_minor;
+    if total > edit.policy.settings.compensation_limit_minor {
+        return false;
+    }
+    let today = days.pop_if(|it| it.wall_ms / DAY_MS == wall_ms / DAY_MS);
+    amount_minor += today.map_or(0, |it| it.amount_minor);
+    days.push(Payout {
+        wall_ms,
+        amount_minor,
+    });
+    let customer_key = customer_key(&edit.ticket.identity());
+    edit.writes
+        .create_or_update(read, &Payouts { customer_key, days });
+    true
+}
+
+fn compensate(
+    edit: &mut Edit,
+    request: &v1::RequestCompensationRequest,
+    payouts: Option<&Stored<Payouts>>,
+) -> Result<(), Refusal> {
     check::note("reason", &request.reason)?;
     let is_valid = (1..=AMOUNT_MAX).contains(&request.amount_minor);
     require(is_valid, "amount_minor", "must be from 1 to 10^12")?;
@@ -143,12 +190,14 @@ fn compensate(edit: &mut Edit, request: &v1::RequestCompensationRequest) -> Resu
         .iter()
         .filter(|it| it.state() != CompensationState::Rejected);
     let total = counted.map(|it| it.amount_minor).sum::<u64>() + request.amount_minor;
-    let state = match total > settings.compensation_limit_minor {
-        true => CompensationState::Pending,
-        false => CompensationState::Approved,
+    let number = next_number(edit, "compensations", earlier.len())?;
+    let is_within = total <= settings.compensation_limit_minor;
+    let state = match is_within && pay_out(edit, payouts, request.amount_minor) {
+        true => CompensationState::Approved,
+        false => CompensationState::Pending,
     };
     let new = v1::Compensation {
-        number: next_number(edit, "compensations", earlier.len())?,
+        number,
         amount_minor: request.amount_minor,
         currency: settings.currency.clone(),
         reason: request.reason.clone(),

@@ -180,6 +180,8 @@ pub(crate) struct Automatic {
     pub(crate) description: String,
     /// True if the description is the customer's own text, which they may therefore see.
     pub(crate) is_by_customer: bool,
+    /// When its offline message was left, in Unix milliseconds, or 0 if it has another cause.
+    pub(crate) offline_wall_ms: u64,
 }
 
 impl Service {
@@ -220,6 +222,19 @@ impl Service {
         }
     }
 
+    /// Returns the ticket that a follow-up's key `survey/ID` names, if it exists.
+    async fn surveyed(&self, key: &str) -> Result<Option<Ticket>, Refusal> {
+        let id = key.strip_prefix("survey/");
+        let Some(id) = id.filter(|id| model::parse_id(id).is_ok()) else {
+            return Ok(None);
+        };
+        match self.read(id).await {
+            Ok((_, found)) => Ok(found.value.ticket),
+            Err(refused) if refused.reason() == ErrorReason::NotFound => Ok(None),
+            Err(refused) => Err(refused),
+        }
+    }
+
     /// Creates a ticket unless its customer has one with the same key, and returns its ID.
     pub(crate) async fn create_once(&self, mut new: Automatic) -> Result<String, Refusal> {
         let (store, cluster, ticket) =
@@ -246,6 +261,7 @@ impl Service {
             }
             let (policy, mut record) = (self.policy()?, self.new_record(cell, ticket));
             record.cause.clone_from(&cause);
+            record.offline_wall_ms = new.offline_wall_ms;
             let mut edit = Edit::create(&policy, record, &new.changes, new.actor.clone());
             if !is_blank(&description.text) {
                 if new.is_by_customer {
@@ -296,6 +312,9 @@ impl Tickets for Service {
         match new.origin {
             TicketOrigin::Bot => ticket.set_source(TicketSource::Bot),
             TicketOrigin::Survey => {
+                if let Some(surveyed) = self.surveyed(&new.key).await? {
+                    (ticket.queue, ticket.site) = (surveyed.queue, surveyed.site);
+                }
                 ticket.set_source(TicketSource::Survey);
                 (ticket.internal, ticket.with_supervisor) = (true, true);
                 changes.set_priority(TicketPriority::High);
@@ -314,6 +333,7 @@ impl Tickets for Service {
             actor: Actor::system(),
             description: new.description.clone(),
             is_by_customer: false,
+            offline_wall_ms: 0,
         };
         self.create_once(automatic).await
     }

@@ -12,7 +12,7 @@ use proto_api::v1::{Principal, Refusal, Role};
 use service_kit::{Event, Stored, Transaction};
 
 use crate::entities::{customer_key, part_id};
-use crate::model::{Policy, label, not_allowed, user_of};
+use crate::model::{Policy, is_supervisor, label, not_allowed, user_of};
 use crate::stored::{EntryRecord, Job, JobKind, Notification, Outgoing, SlaClock, TicketRecord};
 use crate::v1::{
     ActorKind, EntryKind, FieldChange, NotificationKind, RuleTrigger, Ticket, TicketAttachment,
@@ -96,6 +96,8 @@ pub(crate) struct Edit<'a> {
     /// What has happened in this edit that automation rules can wait for.
     pub(crate) triggers: Vec<RuleTrigger>,
     pub(crate) writes: Transaction,
+    /// True if the customer has the answer from a conversation, and needs no message or survey.
+    pub(crate) is_answered_elsewhere: bool,
     /// The record as it was read, or `None` for a new ticket.
     read: Option<Stored<TicketRecord>>,
     entries: Vec<TicketEntry>,
@@ -135,7 +137,7 @@ impl<'a> Edit<'a> {
         let rule = rules.find(|it| !edit.ticket.problem && edit.ticket.meets(&it.conditions));
         if let Some(rule) = rule {
             let (before, actor) = (edit.ticket.clone(), edit.actor.clone());
-            edit.set(&rule.changes.clone().unwrap_or_default());
+            edit.set(&edit.permitted(&rule.changes));
             edit.set(given);
             edit.actor = Actor::rule(&rule.name);
             edit.log_changes(&before);
@@ -156,6 +158,7 @@ impl<'a> Edit<'a> {
             record,
             triggers: Vec::new(),
             writes: Transaction::default(),
+            is_answered_elsewhere: false,
             read: None,
             entries: Vec::new(),
             notifications: Vec::new(),
@@ -219,10 +222,20 @@ impl<'a> Edit<'a> {
         self.notify_or_supervisors(kind, &users);
     }
 
+    /// Notifies users, or else the supervisors. Those are also notified if a user is a supervisor
+    /// whose site limit, which is unknown here, could hide the ticket.
     pub(crate) fn notify_or_supervisors(&mut self, kind: NotificationKind, users: &[String]) {
-        match users {
-            [] => self.notify_supervisors(kind),
-            users => self.notify(kind, users),
+        if users.is_empty() {
+            return self.notify_supervisors(kind);
+        }
+        let (policy, at) = (self.policy, self.notifications.len());
+        self.notify(kind, users);
+        let account = policy.account(&self.ticket.account);
+        if account.is_some_and(|it| !it.residency.is_anywhere())
+            && let Some(added) = self.notifications.get_mut(at)
+        {
+            let mut users = added.users.iter().filter_map(|name| policy.user(name));
+            added.to_supervisors = users.any(|it| it.role == Role::Supervisor);
         }
     }
 
@@ -247,6 +260,24 @@ impl<'a> Edit<'a> {
         if !user.is_empty() {
             push_recent(&mut self.record.involved, user, INVOLVED_MAX);
         }
+    }
+
+    /// Returns false for an agent on a survey follow-up, which only a person can share with them.
+    fn rule_may_involve(&self, name: &str) -> bool {
+        self.ticket.source() != TicketSource::Survey
+            || self
+                .policy
+                .user(name)
+                .is_some_and(|it| is_supervisor(it.role))
+    }
+
+    /// Returns a rule's changes, without an assignee that it may not involve.
+    fn permitted(&self, changes: &Option<TicketChanges>) -> TicketChanges {
+        let mut changes = changes.clone().unwrap_or_default();
+        changes
+            .assignee
+            .take_if(|name| !name.is_empty() && !self.rule_may_involve(name));
+        changes
     }
 
     /// Returns the eligible staff of the ticket's tier. A survey follow-up has none.
@@ -456,8 +487,10 @@ impl<'a> Edit<'a> {
         {
             let rule = waiting.remove(at);
             self.actor = Actor::rule(&rule.name);
-            self.apply(&rule.changes.clone().unwrap_or_default());
-            self.notify(NotificationKind::Rule, &rule.notify);
+            self.apply(&self.permitted(&rule.changes));
+            let mut users = rule.notify.clone();
+            users.retain(|user| self.rule_may_involve(user));
+            self.notify(NotificationKind::Rule, &users);
         }
         self.actor = actor;
     }
@@ -477,7 +510,11 @@ impl<'a> Edit<'a> {
                 let source = source.trim_start_matches("TICKET_SOURCE_").to_lowercase();
                 self.emit("ticket.created", &[("source", &source)]);
             }
-            Some(fields) if fields.is_empty() => {}
+            // A status that staff chose before a customer's reply must not bury it.
+            Some(fields) if fields.is_empty() => {
+                let has_replied = self.triggers.contains(&RuleTrigger::CustomerReplied);
+                self.ticket.revision += u64::from(has_replied);
+            }
             Some(fields) => {
                 self.ticket.revision += 1;
                 self.emit("ticket.updated", &[("changed", &fields.join(","))]);
@@ -488,7 +525,8 @@ impl<'a> Edit<'a> {
         } else if before.is_none_or(Ticket::is_active) {
             (self.ticket.resolved_wall_ms, self.ticket.with_supervisor) =
                 (self.policy.now_ms, false);
-            self.emit("ticket.resolved", &[]);
+            let answered = self.is_answered_elsewhere.then_some(("answered", "true"));
+            self.emit("ticket.resolved", answered.as_slice());
             if self.ticket.problem {
                 let mut job = self.job(JobKind::ResolveLinked);
                 job.text = self
@@ -513,7 +551,10 @@ impl<'a> Edit<'a> {
         if is_moved || self.entries.iter().any(|entry| entry.public) {
             self.record.public_wall_ms = self.policy.now_ms;
         }
-        if self.ticket.internal || self.triggers.contains(&RuleTrigger::CustomerReplied) {
+        if self.ticket.internal
+            || self.is_answered_elsewhere
+            || self.triggers.contains(&RuleTrigger::CustomerReplied)
+        {
             return;
         }
         let comment = self.public_comment();
@@ -525,7 +566,7 @@ impl<'a> Edit<'a> {
                 text,
                 attachment_ids: files.map(|file| file.id.clone()).collect(),
                 due_wall_ms: self.policy.now_ms,
-                attempts: 0,
+                ..Outgoing::default()
             };
             self.writes.put(&outgoing);
         }
@@ -534,6 +575,11 @@ impl<'a> Edit<'a> {
     fn into_writes(mut self) -> (Transaction, Ticket) {
         if !self.entries.is_empty() {
             self.ticket.updated_wall_ms = self.policy.now_ms;
+        }
+        let by_staff = |it: &TicketEntry| it.actor_kind() == ActorKind::Staff;
+        let has_replied = self.triggers.contains(&RuleTrigger::CustomerReplied);
+        if has_replied || !self.ticket.is_active() || self.entries.iter().any(by_staff) {
+            self.record.offline_wall_ms = 0;
         }
         let (ticket, mut record, mut writes) = (self.ticket, self.record, self.writes);
         (record.ticket, record.clock) = (Some(ticket.clone()), Some(self.clock));

@@ -12,8 +12,8 @@ use std::sync::LazyLock;
 use service_kit::{Address, Entity};
 
 use crate::stored::{
-    Audience, EntryRecord, Job, Notification, Notified, Outgoing, SavedViews, SettingsRecord,
-    TicketRecord,
+    Audience, EntryRecord, Job, Notification, Notified, Outgoing, Payouts, SavedViews,
+    SettingsRecord, TicketRecord,
 };
 use crate::v1::{Ticket, TicketSource, TicketStatus};
 use crate::{DAY_MS, model};
@@ -23,6 +23,8 @@ pub(crate) const SETTINGS_ID: &str = "settings";
 pub(crate) const SUPERVISORS_PREFIX: &str = "supervisors\t";
 /// How long a message on an external channel counts as a reply to a notification.
 pub(crate) const REPLY_WINDOW_MS: u64 = 7 * DAY_MS;
+/// How long a compensation without approval counts toward its customer's limit.
+pub(crate) const PAYOUT_WINDOW_MS: u64 = 30 * DAY_MS;
 /// The largest time that fits a position.
 const TIME_MAX: u64 = 9_999_999_999_999;
 
@@ -96,6 +98,11 @@ pub(crate) fn part_id(ticket_id: &str, sequence: u32) -> String {
     format!("{ticket_id}/{sequence:010}")
 }
 
+/// Returns the index key of the tickets that an answer in this conversation resolves.
+pub(crate) fn offline_key(conversation_id: &str) -> String {
+    format!("o{conversation_id}\t")
+}
+
 /// Returns the index prefix of a user's notifications.
 pub(crate) fn user_prefix(user: &str) -> String {
     format!("user/{user}\t")
@@ -146,8 +153,13 @@ impl Entity for TicketRecord {
         let optional = optional.into_iter().filter(|it| it.0).map(|it| it.1);
         let tags = it.tags.iter().map(|tag| Tag(tag));
         let all = [All, Assignee(&it.assignee)].into_iter();
+        let offline = it
+            .conversation_ids
+            .first()
+            .filter(|_| self.offline_wall_ms != 0);
         (all.chain(optional).chain(tags))
             .map(|dimension| dimension.status_prefix(it.status()) + &dimension.position(it))
+            .chain(offline.map(|id| offline_key(id)))
             .collect()
     }
 
@@ -229,6 +241,18 @@ impl Entity for Notified {
 
     fn expires_at_ms(&self) -> u64 {
         self.wall_ms + REPLY_WINDOW_MS
+    }
+}
+
+impl Entity for Payouts {
+    const KIND: &'static str = "ticket_payouts";
+
+    fn id(&self) -> String {
+        self.customer_key.clone()
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        self.days.last().map_or(0, |it| it.wall_ms) + PAYOUT_WINDOW_MS
     }
 }
 

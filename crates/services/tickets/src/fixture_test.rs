@@ -64,6 +64,10 @@ pub(crate) struct Others {
     pub(crate) sent: Mutex<Vec<String>>,
     pub(crate) opened: Mutex<Vec<api::OpenRequest>>,
     pub(crate) is_down: AtomicBool,
+    /// True while the channel's reply window is closed.
+    pub(crate) is_blocked: AtomicBool,
+    /// True if an agent has answered and closed every conversation.
+    pub(crate) is_answered: AtomicBool,
 }
 
 pub(crate) fn address(account: &str, customer: &str) -> Address {
@@ -81,6 +85,9 @@ impl Channels for Others {
     async fn send(&self, _: &Address, _: &str, text: &str) -> Result<(), Refusal> {
         if self.is_down.load(Ordering::Relaxed) {
             return Err(quorum_lost());
+        }
+        if self.is_blocked.load(Ordering::Relaxed) {
+            return Err(crate::model::not_allowed("the reply window is closed"));
         }
         self.sent.lock().push(text.to_owned());
         Ok(())
@@ -139,7 +146,7 @@ impl KeptFiles for Others {
 }
 
 fn engine(handlers: &mut Handlers<Arc<Others>>) {
-    handlers.add::<api::SupervisorServiceGetTranscriptRequest>(|_, request, _| {
+    handlers.add::<api::SupervisorServiceGetTranscriptRequest>(|others, request, _| {
         let message = api::Message {
             author: Some(api::Author {
                 kind: api::author::Kind::Customer.into(),
@@ -149,7 +156,7 @@ fn engine(handlers: &mut Handlers<Arc<Others>>) {
             ..Default::default()
         };
         let content = Some(api::transcript_item::Content::Message(message));
-        let response = api::SupervisorServiceGetTranscriptResponse {
+        let mut response = api::SupervisorServiceGetTranscriptResponse {
             conversation: Some(api::ConversationSummary {
                 conversation_id: request.conversation_id.clone(),
                 account: "mail-us".to_owned(),
@@ -163,6 +170,22 @@ fn engine(handlers: &mut Handlers<Arc<Others>>) {
             }],
             ..Default::default()
         };
+        if others.is_answered.load(Ordering::Relaxed) {
+            let mut answer = api::Message::default();
+            answer
+                .author
+                .get_or_insert_default()
+                .set_kind(api::author::Kind::Agent);
+            response.items.push(api::TranscriptItem {
+                wall_ms: u64::MAX,
+                content: Some(api::transcript_item::Content::Message(answer)),
+                ..Default::default()
+            });
+            response
+                .conversation
+                .get_or_insert_default()
+                .set_state(api::ConversationState::Closed);
+        }
         Box::pin(async { Ok(response) })
     });
     handlers.add::<api::OpenRequest>(|others, request, _| {

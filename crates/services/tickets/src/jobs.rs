@@ -6,8 +6,8 @@
 use futures::stream::{self, StreamExt as _};
 use proto_api::rpc::Rpc;
 use proto_api::v1::{
-    ConversationSummary, ErrorReason, OpenRequest, Refusal, SupervisorServiceGetTranscriptRequest,
-    WhisperRequest, author, transcript_item,
+    ConversationState, ConversationSummary, ErrorReason, OpenRequest, Refusal,
+    SupervisorServiceGetTranscriptRequest, WhisperRequest, author, transcript_item,
 };
 use records::Record;
 use service_kit::{
@@ -18,8 +18,8 @@ use unicode_text::is_blank;
 use crate::check::COMMENT_BYTES_MAX;
 use crate::complaints::move_follow_up;
 use crate::create::{Automatic, from_conversation};
-use crate::edit::{Actor, Comment};
-use crate::entities::{Dimension, customer_key};
+use crate::edit::{Actor, Comment, Edit};
+use crate::entities::{Dimension, customer_key, offline_key};
 use crate::model::{self, ACTIVE, allows, one_line, shorten};
 use crate::stored::{Job, JobKind, Notified, TicketRecord};
 use crate::update::CONCURRENT_UPDATES;
@@ -101,6 +101,15 @@ impl Worker for Jobs {
                 }
                 return Ok(());
             }
+            "conversation.closed" => {
+                if records
+                    .find::<TicketRecord>(&offline_key(&entry.event.subject))?
+                    .is_some()
+                {
+                    writes.put(&job(JobKind::ResolveAnswered, 0));
+                }
+                return Ok(());
+            }
             "callback.requested" if fact("method") == "email" => {
                 ConversationTrigger::OfflineMessage
             }
@@ -135,7 +144,8 @@ impl Timer for Jobs {
         let due = Stored::<Job>::decode(due)?;
         let (mut job, mut writes) = (due.value.clone(), Transaction::default());
         let result = match job.kind() {
-            JobKind::ApplyRule => self.apply_rule(&job).await,
+            JobKind::ApplyRule => self.apply_rule(cell, &job).await,
+            JobKind::ResolveAnswered => self.resolve_answered(cell, &job.subject).await,
             JobKind::Reopen => self.reopen(cell, &job).await,
             JobKind::FollowUp => self.follow_up(&job).await,
             JobKind::ResolveLinked => self.resolve_linked(&job).await,
@@ -194,7 +204,7 @@ impl Jobs {
         Ok((found.conversation.unwrap_or_default(), messages.collect()))
     }
 
-    async fn apply_rule(&self, job: &Job) -> Result<(), Refusal> {
+    async fn apply_rule(&self, cell: u32, job: &Job) -> Result<(), Refusal> {
         let rule = job.rule.clone().unwrap_or_default();
         if rule.trigger() == ConversationTrigger::Tagged {
             let request = GetTags {
@@ -215,9 +225,10 @@ impl Jobs {
             .into_iter()
             .find(|it| !is_blank(it));
         (ticket.subject, ticket.internal) = (subject.cloned().unwrap_or_default(), rule.internal);
-        ticket.set_source(match rule.trigger() {
-            ConversationTrigger::OfflineMessage => TicketSource::OfflineMessage,
-            _ => TicketSource::Rule,
+        let is_offline = rule.trigger() == ConversationTrigger::OfflineMessage;
+        ticket.set_source(match is_offline {
+            true => TicketSource::OfflineMessage,
+            false => TicketSource::Rule,
         });
         let automatic = Automatic {
             key: format!("rule/{}/{}", job.subject, rule.name),
@@ -226,8 +237,58 @@ impl Jobs {
             actor: Actor::rule(&rule.name),
             description: messages.join("\n\n"),
             is_by_customer: true,
+            offline_wall_ms: u64::from(is_offline) * job.created_wall_ms.max(1),
         };
-        self.0.create_once(automatic).await.map(drop)
+        self.0.create_once(automatic).await?;
+        if is_offline {
+            // The conversation may have been closed before the ticket existed.
+            self.resolve_answered(cell, &job.subject).await?;
+        }
+        Ok(())
+    }
+
+    /// Resolves the untouched tickets of an offline message, if staff have answered it in its
+    /// conversation and that is closed.
+    async fn resolve_answered(&self, cell: u32, id: &str) -> Result<(), Refusal> {
+        let request = SupervisorServiceGetTranscriptRequest {
+            conversation_id: id.to_owned(),
+            ..Default::default()
+        };
+        let found = self.0.context.api.call_as_system(&request).await?;
+        let is_closed = found
+            .conversation
+            .is_some_and(|it| it.state() == ConversationState::Closed);
+        let answered_ms = found.items.into_iter().rev().find_map(|item| {
+            let transcript_item::Content::Message(message) = item.content? else {
+                return None;
+            };
+            let kind = message.author?.kind();
+            matches!(kind, author::Kind::Agent | author::Kind::Supervisor).then_some(item.wall_ms)
+        });
+        let Some(answered_ms) = answered_ms.filter(|_| is_closed) else {
+            return Ok(());
+        };
+        let resolve = |edit: &mut Edit| {
+            if !(1..=answered_ms).contains(&edit.record.offline_wall_ms) {
+                return Ok(false);
+            }
+            edit.is_answered_elsewhere = true;
+            edit.move_to(TicketStatus::Resolved);
+            Ok(true)
+        };
+        let scan = Scan::prefix(TicketRecord::KIND, Order::IndexKey, &offline_key(id));
+        let page = self
+            .0
+            .context
+            .store
+            .scan::<TicketRecord>(cell, scan)
+            .await?;
+        for ticket in page.items {
+            self.0
+                .change_as(Actor::system(), &ticket.value.id(), resolve)
+                .await?;
+        }
+        Ok(())
     }
 
     /// Adds a new conversation's first message to the ticket that its customer was notified about.

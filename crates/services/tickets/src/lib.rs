@@ -28,6 +28,8 @@ mod model;
 mod notifications;
 mod outbox;
 #[cfg(test)]
+mod safeguards_test;
+#[cfg(test)]
 mod service_test;
 mod settings;
 mod sla;

@@ -8,7 +8,7 @@ use service_kit::{DataSubject, Entity, Order, PersonalData, Scan, Stored, Timer,
 use crate::edit::{Actor, Edit};
 use crate::entities::{Dimension, customer_key, parts_prefix};
 use crate::model::label;
-use crate::stored::{EntryRecord, Notification, Notified, Outgoing, TicketRecord};
+use crate::stored::{EntryRecord, Notification, Notified, Outgoing, Payouts, TicketRecord};
 use crate::v1::TicketStatus;
 use crate::{Service, Shared};
 
@@ -152,9 +152,11 @@ impl PersonalData for Service {
             while let Some(found) = store.scan(cell, first.clone()).await?.items.pop() {
                 self.delete(cell, &found).await?;
             }
-            if store.get::<Notified>(cell, &key).await?.is_some() {
+            if store.get::<Notified>(cell, &key).await?.is_some()
+                || store.get::<Payouts>(cell, &key).await?.is_some()
+            {
                 let mut writes = Transaction::default();
-                writes.delete::<Notified>(&key);
+                writes.delete::<Notified>(&key).delete::<Payouts>(&key);
                 store.commit(cell, writes).await?;
             }
         }

@@ -4,6 +4,7 @@
 //! supervisors names none of them: their limits are applied when they read the list.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use futures::future::try_join_all;
 use proto_api::v1::{Principal, Refusal};
@@ -54,6 +55,9 @@ async fn newest(
         };
         found.extend(page.items.into_iter().filter(is_visible).take(LISTED_MAX));
     }
+    // A notification for the supervisors can also name the caller.
+    let mut seen = BTreeSet::new();
+    found.retain(|it| seen.insert(it.value.id()));
     Ok(found)
 }
 

@@ -10,8 +10,9 @@ use service_kit::{Address, Entity as _, Order, Scan, Stored, Timer, Transaction}
 use crate::edit::Actor;
 use crate::entities::{REPLY_WINDOW_MS, customer_key, parts_prefix};
 use crate::jobs::is_permanent;
+use crate::model::one_line;
 use crate::stored::{Notified, Outgoing};
-use crate::v1::EntryKind;
+use crate::v1::{EntryKind, NotificationKind};
 use crate::{MINUTE_MS, Shared};
 
 /// The delay after a first failure. It doubles with each attempt, up to [`RETRY_MAX_MS`].
@@ -20,6 +21,12 @@ const RETRY_MAX_MS: u64 = 10 * MINUTE_MS;
 /// The number of attempts, which span about three days.
 const ATTEMPTS_MAX: u32 = 440;
 const CONCURRENT_SENDS_MAX: usize = 8;
+const REASON_BYTES_MAX: usize = 200;
+
+/// Returns true if the channel may allow the message later, as when its reply window opens again.
+fn is_blocked(refused: &Refusal) -> bool {
+    refused.reason() == ErrorReason::NotAllowed
+}
 
 pub(crate) struct Outbox(pub(crate) Shared);
 
@@ -42,12 +49,15 @@ impl Outbox {
         }
         let mut result = Ok(());
         for address in &addresses {
-            result = channels.send(address, &message.id(), &text).await;
-            match &result {
+            match channels.send(address, &message.id(), &text).await {
                 Ok(()) => return self.remember(address, &message.ticket_id).await,
-                Err(refused) if is_permanent(refused) => {}
+                Err(refused) if is_permanent(&refused) => {
+                    if !result.as_ref().is_err_and(is_blocked) {
+                        result = Err(refused);
+                    }
+                }
                 // No other address is tried now, because the message may have arrived.
-                Err(_) => break,
+                Err(refused) => return Err(refused),
             }
         }
         result
@@ -68,14 +78,23 @@ impl Outbox {
         context.store.commit(cell, writes).await.map(drop)
     }
 
-    /// Deletes a message that cannot be delivered, and shows that in the ticket's timeline.
-    async fn give_up(&self, due: &Stored<Outgoing>) -> Result<(), Refusal> {
+    /// Records a failure in the timeline and notifies staff. The message is replaced by `retry`, or
+    /// else deleted.
+    async fn report(
+        &self,
+        due: &Stored<Outgoing>,
+        retry: Option<&Outgoing>,
+        reason: &str,
+    ) -> Result<(), Refusal> {
         self.0
             .change_as(Actor::system(), &due.value.ticket_id, |edit| {
-                edit.log(EntryKind::NotificationFailed, "");
-                edit.writes
-                    .require_unchanged(due)
-                    .delete::<Outgoing>(&due.value.id());
+                edit.log(EntryKind::NotificationFailed, reason);
+                edit.notify_responsible(NotificationKind::Undelivered);
+                let writes = edit.writes.require_unchanged(due).use_reserve();
+                match retry {
+                    Some(message) => writes.put(message),
+                    None => writes.delete::<Outgoing>(&due.value.id()),
+                };
                 Ok(true)
             })
             .await
@@ -112,12 +131,18 @@ impl Timer for Outbox {
         }
         match self.send(&message).await {
             Err(refused) if refused.reason() != ErrorReason::NotFound => {
-                if is_permanent(&refused) || message.attempts >= ATTEMPTS_MAX {
-                    return self.give_up(&due).await;
+                let is_final = is_permanent(&refused) && !is_blocked(&refused);
+                if is_final || message.attempts >= ATTEMPTS_MAX {
+                    return self.report(&due, None, "").await;
                 }
                 let delay_ms = (RETRY_MS << message.attempts.min(16)).min(RETRY_MAX_MS);
                 (message.due_wall_ms, message.attempts) =
                     (self.0.now_ms() + delay_ms, message.attempts + 1);
+                if is_blocked(&refused) && !message.is_blocked {
+                    message.is_blocked = true;
+                    let reason = one_line(&refused.message, REASON_BYTES_MAX);
+                    return self.report(&due, Some(&message), &reason).await;
+                }
                 writes.update(&due, &message)
             }
             _ => writes.delete::<Outgoing>(&message.id()),

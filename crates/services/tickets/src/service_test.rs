@@ -13,9 +13,9 @@ use crate::fixture_test::{FELIX, Fixture, GRACE, address, customer, staff};
 use crate::v1::{NotificationKind as Kind, TicketStatus as Status, *};
 
 const HOUR: u64 = 60;
-const DAY: u64 = 24 * HOUR;
+pub(crate) const DAY: u64 = 24 * HOUR;
 
-fn comment(text: &str, public: bool) -> Option<NewComment> {
+pub(crate) fn comment(text: &str, public: bool) -> Option<NewComment> {
     Some(NewComment {
         text: text.to_owned(),
         public,
@@ -23,17 +23,17 @@ fn comment(text: &str, public: bool) -> Option<NewComment> {
     })
 }
 
-fn changes(change: impl FnOnce(&mut TicketChanges)) -> Option<TicketChanges> {
+pub(crate) fn changes(change: impl FnOnce(&mut TicketChanges)) -> Option<TicketChanges> {
     let mut changes = TicketChanges::default();
     change(&mut changes);
     Some(changes)
 }
 
-fn list(names: &[&str]) -> Vec<String> {
+pub(crate) fn list(names: &[&str]) -> Vec<String> {
     names.iter().map(|name| (*name).to_owned()).collect()
 }
 
-fn reply(id: &str) -> ReplyToMyTicketRequest {
+pub(crate) fn reply(id: &str) -> ReplyToMyTicketRequest {
     ReplyToMyTicketRequest {
         ticket_id: id.to_owned(),
         text: "Not yet".to_owned(),

@@ -80,7 +80,8 @@ function useLiveTranslation({ conversation: { conversationId }, items }, stored,
   const [skipped, setSkipped] = useState(/** @type {Int64[]} */ ([]));
   const [failure, setFailure] = useState(/** @type {{error: ApiError, count: number} | undefined} */ (undefined));
   const [isBusy, setBusy] = useState(false);
-  const all = useMemo(() => [...(stored ?? []), ...added], [stored, added]);
+  // A message can have translations in several languages. The agent's goes last, so that it takes precedence.
+  const all = useMemo(() => [...(stored ?? []), ...added].sort((a, b) => Number(a.language === into) - Number(b.language === into)), [stored, added, into]);
   const error = into && failure?.count === items.length ? failure.error : undefined;
   const isWanted = (/** @type {api.TranscriptItem} */ { sequence, message }) =>
     (message?.author?.kind === "KIND_CUSTOMER" || message?.author?.kind === "KIND_BOT") && message.text.trim() &&

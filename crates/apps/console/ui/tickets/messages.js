@@ -201,6 +201,7 @@ export const TEXTS = {
   NOTIFICATION_KIND_RULE: { en: "A rule notified you", de: "Hinweis einer Regel", "zh-Hans": "来自规则的通知", "zh-Hant": "來自規則的通知" },
   NOTIFICATION_KIND_SLA_BREACHED: { en: "An SLA target was missed", de: "Ein SLA-Ziel wurde verfehlt", "zh-Hans": "SLA 已超时", "zh-Hant": "SLA 已逾時" },
   NOTIFICATION_KIND_SLA_WARNING: { en: "An SLA target is due soon", de: "Ein SLA-Ziel ist bald fällig", "zh-Hans": "SLA 即将到期", "zh-Hant": "SLA 即將到期" },
+  NOTIFICATION_KIND_UNDELIVERED: { en: "An update did not reach the customer", de: "Eine Mitteilung hat den Kunden nicht erreicht", "zh-Hans": "通知未送达客户", "zh-Hant": "通知未送達客戶" },
   NOTIFICATION_KIND_SUBTASK_RESOLVED: { en: "A sub-task was resolved", de: "Eine Teilaufgabe wurde gelöst", "zh-Hans": "子任务已解决", "zh-Hant": "子任務已解決" },
   NOTIFICATION_KIND_SURVEY_FOLLOW_UP: { en: "A customer gave a bad score", de: "Ein Kunde hat schlecht bewertet", "zh-Hans": "客户给出了差评", "zh-Hant": "客戶給了負評" },
   SLA_STATE_BREACHED: { en: "Missed", de: "Verfehlt", "zh-Hans": "已超时", "zh-Hant": "已逾時" },

@@ -12,7 +12,7 @@ export const t = translator({
   changes: { en: "Effect", de: "Wirkung", "zh-Hans": "执行操作", "zh-Hant": "執行動作" },
   closeAfterDays: { en: "Days until a resolved ticket closes", de: "Tage, bis ein gelöstes Ticket schließt", "zh-Hans": "解决后自动关闭的天数", "zh-Hant": "解決後自動關閉的天數" },
   compensation: { en: "Compensation", de: "Entschädigung", "zh-Hans": "补偿", "zh-Hant": "補償" },
-  compensationText: { en: "A supervisor must approve a compensation that takes a ticket's total above the limit.", de: "Übersteigt die Summe eines Tickets das Limit, muss die Teamleitung die Entschädigung genehmigen.", "zh-Hans": "工单的补偿总额超过限额时，须由主管批准。", "zh-Hant": "工單的補償總額超過限額時，須由主管核准。" },
+  compensationText: { en: "A supervisor must approve a compensation that takes a ticket's total, or a customer's total in 30 days, above the limit.", de: "Übersteigt die Summe eines Tickets oder die eines Kunden in 30 Tagen das Limit, muss die Teamleitung die Entschädigung genehmigen.", "zh-Hans": "单个工单或同一客户 30 天内的补偿总额超过限额时，须由主管批准。", "zh-Hant": "單一工單或同一客戶 30 天內的補償總額超過限額時，須由主管核准。" },
   conditions: { en: "Applies to", de: "Gilt für", "zh-Hans": "适用范围", "zh-Hant": "適用範圍" },
   conversationRules: { en: "Tickets from conversations", de: "Tickets aus Unterhaltungen", "zh-Hans": "由会话创建工单", "zh-Hant": "由對話建立工單" },
   conversationRulesAdd: { en: "Add a conversation rule", de: "Unterhaltungsregel hinzufügen", "zh-Hans": "添加会话规则", "zh-Hant": "新增對話規則" },
