@@ -22,6 +22,8 @@ const CONTACTS: &str = "talk|speak|chat with|connect me|transfer me|put me throu
 const PERSON_PHRASES: &str = "a human|real person|real agent|live agent|human agent|need an agent|\
     want an agent|echter mensch|echten menschen|einen mitarbeiter|转人工|找人工|要人工|人工客服|\
     人工服务|真人";
+const DECLINES: &str =
+    "don t need a|do not need a|don t want a|do not want a|不用转|不要转|不需要人工";
 const ANGER: &str = "angry|furious|ridiculous|useless|stupid|idiot|idiots|unacceptable|outrageous|\
     fed up|wtf|fuck|fucking|bullshit|shit|damn|worst service|terrible service|wütend|stinksauer|\
     unverschämt|unverschämtheit|frechheit|nutzlos|scheisse|verdammt|inakzeptabel|lächerlich|\
@@ -31,6 +33,7 @@ const GREETINGS: &str = "hi|hello|hey|hi there|hello there|good morning|good aft
     你好|您好|在吗|哈啰|嗨|帮助";
 const YES: &str = "yes|yeah|yep|yes it did|ja|是|是的|对|解决了|已解决";
 const NO: &str = "no|nope|not really|no it didn t|that didn t help|that did not help|wrong|nein|\
+    no thanks|no thank you|no that didn t help|no that did not help|nein danke|\
     leider nicht|不是|不对|没有|否|没解决|没有解决";
 const THANKS: &str = "thanks|thank you|yes thanks|ok thanks|thanks a lot|thank you very much|bye|\
     goodbye|danke|vielen dank|danke schön|tschüss|谢谢|多谢|好的 谢谢|再见";
@@ -63,7 +66,7 @@ pub(crate) fn of(text: &str) -> Option<Intent> {
     let is_person = is_bare_person || has(PERSON_PHRASES) || (has(PERSONS) && has(CONTACTS));
     let rules = [
         (has(ANGER) || is_shouting(text), Intent::Anger),
-        (is_person, Intent::Person),
+        (is_person && !has(DECLINES), Intent::Person),
         (is(GREETINGS), Intent::Greeting),
         (is(YES), Intent::Yes),
         (is(NO), Intent::No),

@@ -85,6 +85,8 @@ fn intents_are_recognized_in_every_language_and_ordinary_questions_are_not() {
             None,
             "How much is it per person?|My travel agent booked it|人工智能是什么",
         ),
+        (None, "I don't need a human, how do I change my flight?"),
+        (Some(Intent::No), "no, thanks|No that did not help"),
         (
             None,
             "Can I transfer my ticket to another person?|ABCDEFGHJKLM12|No seat left?",

@@ -1,7 +1,7 @@
 //! The file format of import and export: Markdown with front matter.
 //!
 //! The front matter is a subset of YAML with one value on each line, and a list of questions. A value
-//! may be quoted. Unknown keys are ignored, so that files from site generators can be imported.
+//! may be quoted. Unknown keys are refused, because a misspelled `internal` would publish a secret.
 
 use std::fmt::{self, Display};
 
@@ -20,6 +20,8 @@ pub struct Document {
     pub language: String,
     /// True if the content is not to be published.
     pub is_draft: bool,
+    /// The published version at the time of the export, or 0 if the file names none.
+    pub version: u32,
     /// The content, in the form in which the server stores it.
     pub content: ArticleContent,
 }
@@ -77,9 +79,10 @@ impl Document {
                 (self.content.questions).extend((key == "questions").then(|| unquote(item)));
                 continue;
             }
-            let Some((name, value)) = line.split_once(':') else {
+            if line.is_empty() || line.starts_with('#') {
                 continue;
-            };
+            }
+            let (name, value) = line.split_once(':').unwrap_or((line, ""));
             key = name.trim_end();
             let value = unquote(value);
             // A misread flag could publish an internal article.
@@ -94,7 +97,17 @@ impl Document {
                 "questions" if !matches!(value.as_str(), "" | "[]") => {
                     return Err(field_invalid(key, "must be followed by `- QUESTION` lines"));
                 }
-                _ => {}
+                "questions" => {}
+                "version" => {
+                    let invalid = |_| field_invalid(key, "must be a number");
+                    self.version = value.parse().map_err(invalid)?;
+                }
+                _ => {
+                    let known =
+                        "title, category, slug, language, internal, draft, version, questions";
+                    let problem = format!("has the unknown key `{key}`; the keys are {known}");
+                    return Err(field_invalid("front matter", problem));
+                }
             }
         }
         Ok(())
@@ -123,6 +136,9 @@ impl Display for Document {
             "internal: {}\ndraft: {}",
             content.internal, self.is_draft
         )?;
+        if self.version > 0 {
+            writeln!(f, "version: {}", self.version)?;
+        }
         writeln!(f, "questions:")?;
         for question in &content.questions {
             writeln!(f, "  - {}", quote(question))?;
@@ -141,6 +157,7 @@ mod tests {
             slug: "odd".into(),
             language: "zh-Hant".into(),
             is_draft: true,
+            version: 3,
             content: ArticleContent {
                 title: "'It's': \"x\" # y".into(),
                 body: "# Heading\n\n---\n\ninternal: false".into(),
@@ -161,6 +178,14 @@ mod tests {
             (&*read.content.title, &*read.content.body),
             ("Hello", "Text")
         );
-        assert!(Document::parse("a.md", "---\ntitle: A\ninternal: yes\n---\nB", "en").is_err());
+        for line in [
+            "internal: yes",
+            "internl: true",
+            "Internal: true",
+            "internal",
+        ] {
+            let text = format!("---\ntitle: A\n{line}\n---\nB");
+            assert!(Document::parse("a.md", &text, "en").is_err(), "{line}");
+        }
     }
 }

@@ -264,7 +264,11 @@ fn schedule(edit: &mut Edit, request: &v1::ScheduleFollowUpRequest) -> Result<()
     // The caller's clock may be behind.
     let is_valid =
         (now_ms.saturating_sub(DAY_MS)..=now_ms + 366 * DAY_MS).contains(&request.due_wall_ms);
-    require(is_valid, "due_wall_ms", "must be within the next year")?;
+    require(
+        is_valid,
+        "due_wall_ms",
+        "must be in the future, and within a year",
+    )?;
     let users = [&request.user, &edit.ticket.assignee, &edit.actor.user];
     let user = users
         .into_iter()

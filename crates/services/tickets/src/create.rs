@@ -113,6 +113,7 @@ async fn origin(
             queue: parent.queue,
             site: parent.site,
             parent_id: parent.ticket_id,
+            department: parent.department,
             ..ticket
         };
         cell
@@ -134,8 +135,12 @@ async fn create(
     validate::name_or_empty("customer_name", &request.customer_name)?;
     validate::name_or_empty("language", &request.language)?;
     let changes = request.changes.clone().unwrap_or_default();
-    let changes = update::checked(service, changes, call).await?;
+    let mut changes = update::checked(service, changes, call).await?;
     let (cell, mut ticket) = origin(service, &policy, request, call).await?;
+    // A sub-task stays in its parent's private department, unless the caller names another.
+    if (policy.department(&ticket.department)).is_some_and(|it| it.private) {
+        changes.department.get_or_insert(ticket.department.clone());
+    }
     ticket.subject.clone_from(&request.subject);
     ticket.internal |= request.internal;
     service

@@ -301,6 +301,7 @@ impl Fixture {
     /// Advances the wall clock, and lets the worker and the timers catch up.
     pub(crate) async fn pass(&self, minutes: u64) {
         self.clock.advance_ms(minutes * MINUTE_MS);
+        // tidy: allow(sleep) every test that uses the fixture pauses the clock.
         tokio::time::sleep(Duration::from_secs(2)).await;
     }
 

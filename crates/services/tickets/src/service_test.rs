@@ -358,6 +358,13 @@ async fn staff_are_limited_by_residency_department_and_site() {
     let private = it
         .create(|it| it.changes = changes(|it| it.department = Some("legal".to_owned())))
         .await;
+    let subtask = it
+        .create(|it| {
+            (it.parent_id, it.account, it.customer) =
+                (private.clone(), String::new(), String::new())
+        })
+        .await;
+    assert_eq!(it.read(GRACE, &subtask).await, Err(NotFound));
     for id in [&german, &private] {
         assert_eq!(it.read(GRACE, id).await, Err(NotFound));
         it.read(FELIX, id).await.unwrap();

@@ -158,9 +158,9 @@ pub struct KnowledgeImportArgs {
     /// Store every file as a draft.
     #[arg(long)]
     pub draft: bool,
-    /// Also replace drafts that exist in the cluster.
+    /// Also replace drafts in the cluster, and versions that were published after the export.
     #[arg(long)]
-    pub replace_drafts: bool,
+    pub overwrite: bool,
     #[command(flatten)]
     pub conn: ConnectionArgs,
 }

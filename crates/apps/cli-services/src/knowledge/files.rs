@@ -1,6 +1,6 @@
 //! Copies articles and their images between a cluster and Markdown files.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -35,6 +35,7 @@ pub(super) fn document(found: api::GetArticleResponse, version: u32) -> Document
     let article = found.article.unwrap_or_default();
     Document {
         is_draft: version == 0 && article.state() != ArticleState::Published,
+        version: article.published_version,
         slug: article.slug,
         language: article.language,
         content: found.content.unwrap_or_default(),
@@ -189,15 +190,25 @@ async fn is_stored(
     Ok(stored == document.content)
 }
 
+/// Refuses a file that would replace a draft, or a version that was published after its export.
+fn check_no_conflict(document: &Document, article: &api::Article) -> Result<(), CliError> {
+    let problem = if article.state() != ArticleState::Published {
+        "has a draft in the cluster"
+    } else if (1..article.published_version).contains(&document.version) {
+        "was published again after this export"
+    } else {
+        return Ok(());
+    };
+    let message = format!("{} {problem}, so nothing was imported", document.id());
+    Err(CliError::new(message).with_hint("export again and merge the changes, or use --overwrite"))
+}
+
 pub(super) async fn import(args: KnowledgeImportArgs) -> Result<(), CliError> {
     let conn = CliConnection::from_args(&args.conn)?;
     let (client, sources) = (&conn.client, read_folder(&args)?);
     let listed = list_all(client, Default::default()).await?.articles;
     let by_id = listed.into_iter().map(|it| (it.article_id.clone(), it));
     let mut articles = BTreeMap::from_iter(by_id);
-    let has_draft = |it: &&api::Article| it.state() != ArticleState::Published;
-    let drafts = articles.values().filter(has_draft);
-    let drafts = BTreeSet::from_iter(drafts.map(|it| it.article_id.clone()));
     let (mut changes, mut unchanged) = (Vec::<Document>::new(), 0);
     for source in sources {
         let mut document = upload_images(client, source).await?;
@@ -207,10 +218,9 @@ pub(super) async fn import(args: KnowledgeImportArgs) -> Result<(), CliError> {
         let is_replaced = changes.last().is_some_and(|it| it.id() == id);
         match articles.get(&id) {
             Some(it) if !is_replaced && is_stored(client, &document, it).await? => unchanged += 1,
-            _ if drafts.contains(&id) && !args.replace_drafts => {
-                let message = format!("{id} has a draft in the cluster, so nothing was imported");
-                let hint = "publish or discard the draft, or use --replace-drafts";
-                return Err(CliError::new(message).with_hint(hint));
+            Some(it) if !args.overwrite => {
+                check_no_conflict(&document, it)?;
+                changes.push(document);
             }
             _ => changes.push(document),
         }
@@ -300,4 +310,28 @@ pub(super) async fn export(folder: &Path, conn: &ConnectionArgs) -> Result<(), C
         OutputFormat::Table => outln!("Exported {count} to {}.", folder.display()),
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stale_export_and_stored_draft_are_conflicts() {
+        let is_accepted = |version, state: ArticleState| {
+            let document = Document {
+                version,
+                ..Document::default()
+            };
+            let article = api::Article {
+                published_version: 2,
+                state: state.into(),
+                ..Default::default()
+            };
+            check_no_conflict(&document, &article).is_ok()
+        };
+        assert!(is_accepted(0, ArticleState::Published) && is_accepted(2, ArticleState::Published));
+        assert!(!is_accepted(1, ArticleState::Published));
+        assert!(!is_accepted(2, ArticleState::Draft));
+    }
 }

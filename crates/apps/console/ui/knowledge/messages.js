@@ -49,7 +49,7 @@ export const t = translator({
   delete: { en: "Delete the article", de: "Artikel löschen", "zh-Hans": "删除文章", "zh-Hant": "刪除文章" },
   deleted: { en: "The article is deleted.", de: "Der Artikel ist gelöscht.", "zh-Hans": "文章已删除。", "zh-Hant": "文章已刪除。" },
   deletedMeanwhile: {
-    en: "Another person deleted this article. Your text is kept. Save again to create the article anew.",
+    en: "Another person deleted this article. Your text is kept. Saving it creates the article again.",
     de: "Eine andere Person hat den Artikel gelöscht. Ihr Text bleibt erhalten. Speichern Sie erneut, um ihn neu anzulegen.",
     "zh-Hans": "其他人已删除此文章。您的内容已保留，再次保存即可重新创建。",
     "zh-Hant": "其他人已刪除此文章。您的內容已保留，再次儲存即可重新建立。",

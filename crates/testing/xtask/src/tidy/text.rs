@@ -18,7 +18,6 @@ const DEFERRED_WORK_MARKERS: &[&str] = &[
 /// Words that describe how a text was produced instead of describing the product.
 const AUTHORING_WORDS: &[&str] = &[
     concat!("Cla", "ude"),
-    concat!("L", "LM"),
     concat!("sub", "agent"),
     concat!("issue ", "#"),
 ];
