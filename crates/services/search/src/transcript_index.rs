@@ -52,7 +52,6 @@ pub(crate) async fn sweep(context: &ServiceContext, directory: &Path, kept: &[St
 }
 
 fn remove(directory: &Path) {
-    // tidy: allow(isolation) tantivy needs the real disk, and the simulation has no directory.
     if let Err(error) = std::fs::remove_dir_all(directory)
         && error.kind() != std::io::ErrorKind::NotFound
     {
@@ -109,7 +108,6 @@ impl Archived {
             return Ok(Self::new(in_memory()?, empty));
         };
         let open = || {
-            // tidy: allow(isolation) tantivy needs the real disk.
             std::fs::create_dir_all(directory).ok()?;
             let index = Index::open(directory).ok()?;
             let found = match index.checkpoint().ok()? {
