@@ -126,6 +126,8 @@ async fn metrics_and_logs_contain_no_user_data() -> anyhow::Result<()> {
     let setup = ClusterSetup {
         routing_config: Some(data("routing.toml")),
         overrides: vec!["log.level=trace,h2=trace,hyper=trace,tonic=trace,tower=trace".to_owned()],
+        // That much logging delays heartbeats beyond what the `lan` profile tolerates.
+        profile: Some("global".to_owned()),
         ..ClusterSetup::default()
     };
     let cluster = TestCluster::start_with(setup).await?;
