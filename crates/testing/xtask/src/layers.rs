@@ -234,6 +234,7 @@ pub const PURE: &[PureCrates] = &[
             "constant_time_eq",
             "cpufeatures", // detects CPU instruction sets
             "equivalent",
+            "foldhash", // the default hasher of hashbrown, which tantivy enables and indexmap does not use
             "hashbrown", // used by toml through indexmap, which keeps insertion order, so the hasher has no visible effect
             "indexmap",
             "libc", // used by cpufeatures only on ARM, where the kernel reports the instruction sets
