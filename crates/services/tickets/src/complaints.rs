@@ -11,7 +11,9 @@ use crate::edit::{Actor, Edit};
 use crate::entities::{PAYOUT_WINDOW_MS, customer_key};
 use crate::model::{TIER_MAX, label, not_allowed};
 use crate::stored::{Job, JobKind, Payout, Payouts};
-use crate::v1::{self, CompensationState, EntryKind, FieldChange, FollowUpState, NotificationKind};
+use crate::v1::{
+    self, CompensationState, EntryKind, FieldChange, NotificationKind, TicketFollowUpState,
+};
 use crate::{DAY_MS, Service, Shared};
 
 /// Maximum number of compensations, and of follow-ups, of one ticket.
@@ -277,14 +279,14 @@ fn schedule(edit: &mut Edit, request: &v1::ScheduleFollowUpRequest) -> Result<()
         .unwrap_or_default();
     check::eligible(edit.policy, "user", &user, &edit.ticket.account)?;
     let number = next_number(edit, "follow-ups", edit.ticket.follow_ups.len())?;
-    edit.ticket.follow_ups.push(v1::FollowUp {
+    edit.ticket.follow_ups.push(v1::TicketFollowUp {
         number,
         due_wall_ms: request.due_wall_ms,
         user,
         note: request.note.clone(),
-        ..v1::FollowUp::default()
+        ..v1::TicketFollowUp::default()
     });
-    move_follow_up(edit, number, FollowUpState::Scheduled);
+    move_follow_up(edit, number, TicketFollowUpState::Scheduled);
     let job = Job {
         id: follow_up_job_id(edit, number),
         due_wall_ms: request.due_wall_ms,
@@ -303,19 +305,19 @@ fn cancel(edit: &mut Edit, request: &v1::CancelFollowUpRequest) -> Result<(), Re
         .iter()
         .find(|it| it.number == request.number);
     let found = found.ok_or_else(|| not_found("follow_up", &request.number.to_string()))?;
-    if found.state() != FollowUpState::Scheduled {
+    if found.state() != TicketFollowUpState::Scheduled {
         return Err(not_allowed(
             "the follow-up has already started or is canceled",
         ));
     }
-    move_follow_up(edit, request.number, FollowUpState::Canceled);
+    move_follow_up(edit, request.number, TicketFollowUpState::Canceled);
     let job_id = follow_up_job_id(edit, request.number);
     edit.writes.delete::<Job>(&job_id);
     Ok(())
 }
 
 /// Sets a follow-up's state, and records it in the timeline.
-pub(crate) fn move_follow_up(edit: &mut Edit, number: u32, state: FollowUpState) {
+pub(crate) fn move_follow_up(edit: &mut Edit, number: u32, state: TicketFollowUpState) {
     if let Some(found) = (edit.ticket.follow_ups.iter_mut()).find(|it| it.number == number) {
         found.set_state(state);
         let note = found.note.clone();

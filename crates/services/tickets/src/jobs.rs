@@ -24,7 +24,7 @@ use crate::model::{self, ACTIVE, allows, one_line, shorten};
 use crate::stored::{Job, JobKind, Notified, TicketRecord};
 use crate::update::CONCURRENT_UPDATES;
 use crate::v1::{
-    ConversationTrigger, EntryKind, FollowUp, FollowUpState, NotificationKind, Ticket,
+    ConversationTrigger, EntryKind, NotificationKind, Ticket, TicketFollowUp, TicketFollowUpState,
     TicketSource, TicketStatus,
 };
 use crate::{MINUTE_MS, Shared};
@@ -322,8 +322,9 @@ impl Jobs {
     }
 
     async fn follow_up(&self, job: &Job) -> Result<(), Refusal> {
-        let is_due =
-            |it: &FollowUp| it.number == job.number && it.state() == FollowUpState::Scheduled;
+        let is_due = |it: &TicketFollowUp| {
+            it.number == job.number && it.state() == TicketFollowUpState::Scheduled
+        };
         let (_, found) = self.0.read(&job.subject).await?;
         let Some(due) = found.value.ticket().follow_ups.iter().find(|it| is_due(it)) else {
             return Ok(());
@@ -339,7 +340,7 @@ impl Jobs {
                 if !conversation_id.is_empty() {
                     edit.link(&conversation_id);
                 }
-                move_follow_up(edit, job.number, FollowUpState::Started);
+                move_follow_up(edit, job.number, TicketFollowUpState::Started);
                 edit.notify_or_supervisors(NotificationKind::FollowUpDue, &user);
                 Ok(true)
             })
@@ -352,7 +353,7 @@ impl Jobs {
         &self,
         job: &Job,
         ticket: &Ticket,
-        due: &FollowUp,
+        due: &TicketFollowUp,
     ) -> Result<String, Refusal> {
         let (api, user) = (&self.0.context.api, self.0.staff.get(&due.user)?);
         let Some(agent) = user.map(|user| user.agent).filter(|it| !it.is_empty()) else {

@@ -94,6 +94,18 @@ class SupervisorService(Service[C]):
     explain_conversation = Unary("ExplainConversation", api.ExplainConversationRequest, api.ExplainConversationResponse, repeatable=True)
     explain_agent = Unary("ExplainAgent", api.ExplainAgentRequest, api.ExplainAgentResponse, repeatable=True)
 
+class AssistService(Service[C]):
+    _name = "antiphon.assist.v1.AssistService"
+    get_assist_settings = Unary("GetAssistSettings", api.GetAssistSettingsRequest, api.GetAssistSettingsResponse, repeatable=True)
+    set_assist_settings = Unary("SetAssistSettings", api.SetAssistSettingsRequest, api.SetAssistSettingsResponse)
+    test_model_endpoint = Unary("TestModelEndpoint", api.TestModelEndpointRequest, api.TestModelEndpointResponse)
+    get_assist_options = Unary("GetAssistOptions", api.GetAssistOptionsRequest, api.GetAssistOptionsResponse, repeatable=True)
+    suggest_reply = Unary("SuggestReply", api.SuggestReplyRequest, api.SuggestReplyResponse)
+    summarize_conversation = Unary("SummarizeConversation", api.SummarizeConversationRequest, api.SummarizeConversationResponse)
+    translate_message = Unary("TranslateMessage", api.TranslateMessageRequest, api.TranslateMessageResponse)
+    translate_reply = Unary("TranslateReply", api.TranslateReplyRequest, api.TranslateReplyResponse)
+    list_translations = Unary("ListTranslations", api.ListTranslationsRequest, api.ListTranslationsResponse, repeatable=True)
+
 class AttachmentService(Service[C]):
     _name = "antiphon.attachments.v1.AttachmentService"
     create_upload = Unary("CreateUpload", api.CreateUploadRequest, api.CreateUploadResponse, repeatable=True)
@@ -149,6 +161,14 @@ class BackupService(Service[C]):
     verify_backup = Unary("VerifyBackup", api.VerifyBackupRequest, api.VerifyBackupResponse)
     rotate_recovery_key = Unary("RotateRecoveryKey", api.RotateRecoveryKeyRequest, api.RotateRecoveryKeyResponse)
     resume_outbound = Unary("ResumeOutbound", api.ResumeOutboundRequest, api.ResumeOutboundResponse)
+
+class BotService(Service[C]):
+    _name = "antiphon.bots.v1.BotService"
+    list_bots = Unary("ListBots", api.ListBotsRequest, api.ListBotsResponse, repeatable=True)
+    set_bot = Unary("SetBot", api.SetBotRequest, api.SetBotResponse)
+    delete_bot = Unary("DeleteBot", api.DeleteBotRequest, api.DeleteBotResponse)
+    get_bot_choices = Unary("GetBotChoices", api.GetBotChoicesRequest, api.GetBotChoicesResponse, repeatable=True)
+    hand_off_conversation = Unary("HandOffConversation", api.HandOffConversationRequest, api.HandOffConversationResponse)
 
 class CallbackService(Service[C]):
     _name = "antiphon.callbacks.v1.CallbackService"
@@ -220,6 +240,7 @@ class DeskService(Service[C]):
     delete_canned_reply = Unary("DeleteCannedReply", api.DeleteCannedReplyRequest, api.DeleteCannedReplyResponse)
     get_annotations = Unary("GetAnnotations", api.GetAnnotationsRequest, api.GetAnnotationsResponse, repeatable=True)
     tag_conversation = Unary("TagConversation", api.TagConversationRequest, api.TagConversationResponse)
+    add_late_note = Unary("AddLateNote", api.AddLateNoteRequest, api.AddLateNoteResponse)
     set_disposition = Unary("SetDisposition", api.SetDispositionRequest, api.SetDispositionResponse)
     get_directory = Unary("GetDirectory", api.GetDirectoryRequest, api.GetDirectoryResponse, repeatable=True)
     mention_colleagues = Unary("MentionColleagues", api.MentionColleaguesRequest, api.MentionColleaguesResponse)
@@ -260,11 +281,42 @@ class KeyService(Service[C]):
     create_join_token = Unary("CreateJoinToken", api.CreateJoinTokenRequest, api.CreateJoinTokenResponse)
     rotate_key = Unary("RotateKey", api.RotateKeyRequest, api.RotateKeyResponse)
 
+class KnowledgeService(Service[C]):
+    _name = "antiphon.knowledge.v1.KnowledgeService"
+    search_help = Unary("SearchHelp", api.SearchHelpRequest, api.SearchHelpResponse, repeatable=True)
+    get_help_article = Unary("GetHelpArticle", api.GetHelpArticleRequest, api.GetHelpArticleResponse, repeatable=True)
+    vote_article = Unary("VoteArticle", api.VoteArticleRequest, api.VoteArticleResponse)
+    search_articles = Unary("SearchArticles", api.SearchArticlesRequest, api.SearchArticlesResponse, repeatable=True)
+    list_articles = Unary("ListArticles", api.ListArticlesRequest, api.ListArticlesResponse, repeatable=True)
+    get_article = Unary("GetArticle", api.GetArticleRequest, api.GetArticleResponse, repeatable=True)
+    preview_article = Unary("PreviewArticle", api.PreviewArticleRequest, api.PreviewArticleResponse, repeatable=True)
+    save_article = Unary("SaveArticle", api.SaveArticleRequest, api.SaveArticleResponse)
+    change_article = Unary("ChangeArticle", api.ChangeArticleRequest, api.ChangeArticleResponse)
+    delete_article = Unary("DeleteArticle", api.DeleteArticleRequest, api.DeleteArticleResponse)
+    upload_article_image = Unary("UploadArticleImage", api.UploadArticleImageRequest, api.UploadArticleImageResponse)
+    get_article_image = Unary("GetArticleImage", api.GetArticleImageRequest, api.GetArticleImageResponse, repeatable=True)
+    list_failed_searches = Unary("ListFailedSearches", api.ListFailedSearchesRequest, api.ListFailedSearchesResponse, repeatable=True)
+
+class SearchService(Service[C]):
+    _name = "antiphon.search.v1.SearchService"
+    search_transcripts = Unary("SearchTranscripts", api.SearchTranscriptsRequest, api.SearchTranscriptsResponse, repeatable=True)
+
 class SimulatorService(Service[C]):
     _name = "antiphon.simulator.v1.SimulatorService"
     send_simulated_message = Unary("SendSimulatedMessage", api.SendSimulatedMessageRequest, api.SendSimulatedMessageResponse)
     list_simulated_messages = Unary("ListSimulatedMessages", api.ListSimulatedMessagesRequest, api.ListSimulatedMessagesResponse, repeatable=True)
     set_simulated_outage = Unary("SetSimulatedOutage", api.SetSimulatedOutageRequest, api.SetSimulatedOutageResponse)
+
+class SurveyService(Service[C]):
+    _name = "antiphon.surveys.v1.SurveyService"
+    get_survey = Unary("GetSurvey", api.GetSurveyRequest, api.GetSurveyResponse, repeatable=True)
+    answer_survey = Unary("AnswerSurvey", api.AnswerSurveyRequest, api.AnswerSurveyResponse)
+    get_linked_survey = Unary("GetLinkedSurvey", api.GetLinkedSurveyRequest, api.GetLinkedSurveyResponse, repeatable=True)
+    answer_linked_survey = Unary("AnswerLinkedSurvey", api.AnswerLinkedSurveyRequest, api.AnswerLinkedSurveyResponse)
+    list_surveys = Unary("ListSurveys", api.ListSurveysRequest, api.ListSurveysResponse, repeatable=True)
+    summarize_surveys = Unary("SummarizeSurveys", api.SummarizeSurveysRequest, api.SummarizeSurveysResponse, repeatable=True)
+    get_survey_settings = Unary("GetSurveySettings", api.GetSurveySettingsRequest, api.GetSurveySettingsResponse, repeatable=True)
+    set_survey_settings = Unary("SetSurveySettings", api.SetSurveySettingsRequest, api.SetSurveySettingsResponse)
 
 class TeamChatService(Service[C]):
     _name = "antiphon.teamchat.v1.TeamChatService"
@@ -272,6 +324,32 @@ class TeamChatService(Service[C]):
     list_team_messages = Unary("ListTeamMessages", api.ListTeamMessagesRequest, api.ListTeamMessagesResponse, repeatable=True)
     post_team_message = Unary("PostTeamMessage", api.PostTeamMessageRequest, api.PostTeamMessageResponse)
     mark_room_read = Unary("MarkRoomRead", api.MarkRoomReadRequest, api.MarkRoomReadResponse)
+
+class TicketService(Service[C]):
+    _name = "antiphon.tickets.v1.TicketService"
+    create_ticket = Unary("CreateTicket", api.CreateTicketRequest, api.CreateTicketResponse)
+    get_ticket = Unary("GetTicket", api.GetTicketRequest, api.GetTicketResponse, repeatable=True)
+    list_tickets = Unary("ListTickets", api.ListTicketsRequest, api.ListTicketsResponse, repeatable=True)
+    update_ticket = Unary("UpdateTicket", api.UpdateTicketRequest, api.UpdateTicketResponse)
+    bulk_update_tickets = Unary("BulkUpdateTickets", api.BulkUpdateTicketsRequest, api.BulkUpdateTicketsResponse)
+    escalate_ticket = Unary("EscalateTicket", api.EscalateTicketRequest, api.EscalateTicketResponse)
+    report_problem = Unary("ReportProblem", api.ReportProblemRequest, api.ReportProblemResponse)
+    request_compensation = Unary("RequestCompensation", api.RequestCompensationRequest, api.RequestCompensationResponse)
+    decide_compensation = Unary("DecideCompensation", api.DecideCompensationRequest, api.DecideCompensationResponse)
+    schedule_follow_up = Unary("ScheduleFollowUp", api.ScheduleFollowUpRequest, api.ScheduleFollowUpResponse)
+    cancel_follow_up = Unary("CancelFollowUp", api.CancelFollowUpRequest, api.CancelFollowUpResponse)
+    create_ticket_upload = Unary("CreateTicketUpload", api.CreateTicketUploadRequest, api.CreateTicketUploadResponse, repeatable=True)
+    get_ticket_download = Unary("GetTicketDownload", api.GetTicketDownloadRequest, api.GetTicketDownloadResponse, repeatable=True)
+    list_ticket_views = Unary("ListTicketViews", api.ListTicketViewsRequest, api.ListTicketViewsResponse, repeatable=True)
+    save_ticket_view = Unary("SaveTicketView", api.SaveTicketViewRequest, api.SaveTicketViewResponse)
+    delete_ticket_view = Unary("DeleteTicketView", api.DeleteTicketViewRequest, api.DeleteTicketViewResponse)
+    list_ticket_notifications = Unary("ListTicketNotifications", api.ListTicketNotificationsRequest, api.ListTicketNotificationsResponse, repeatable=True)
+    mark_ticket_notifications_read = Unary("MarkTicketNotificationsRead", api.MarkTicketNotificationsReadRequest, api.MarkTicketNotificationsReadResponse)
+    get_ticket_settings = Unary("GetTicketSettings", api.GetTicketSettingsRequest, api.GetTicketSettingsResponse, repeatable=True)
+    set_ticket_settings = Unary("SetTicketSettings", api.SetTicketSettingsRequest, api.SetTicketSettingsResponse)
+    list_my_tickets = Unary("ListMyTickets", api.ListMyTicketsRequest, api.ListMyTicketsResponse, repeatable=True)
+    get_my_ticket = Unary("GetMyTicket", api.GetMyTicketRequest, api.GetMyTicketResponse, repeatable=True)
+    reply_to_my_ticket = Unary("ReplyToMyTicket", api.ReplyToMyTicketRequest, api.ReplyToMyTicketResponse)
 
 class WallboardService(Service[C]):
     _name = "antiphon.wallboard.v1.WallboardService"
@@ -307,6 +385,7 @@ class Services(Generic[C]):
         self.cluster: ClusterService[C] = ClusterService(caller)
         self.conversation: ConversationService[C] = ConversationService(caller)
         self.supervisor: SupervisorService[C] = SupervisorService(caller)
+        self.assist: AssistService[C] = AssistService(caller)
         self.attachment: AttachmentService[C] = AttachmentService(caller)
         self.audit: AuditService[C] = AuditService(caller)
         self.api_key: ApiKeyService[C] = ApiKeyService(caller)
@@ -314,6 +393,7 @@ class Services(Generic[C]):
         self.secret: SecretService[C] = SecretService(caller)
         self.user: UserService[C] = UserService(caller)
         self.backup: BackupService[C] = BackupService(caller)
+        self.bot: BotService[C] = BotService(caller)
         self.callback: CallbackService[C] = CallbackService(caller)
         self.channel: ChannelService[C] = ChannelService(caller)
         self.delivery: DeliveryService[C] = DeliveryService(caller)
@@ -324,8 +404,12 @@ class Services(Generic[C]):
         self.hotline: HotlineService[C] = HotlineService(caller)
         self.incident: IncidentService[C] = IncidentService(caller)
         self.key: KeyService[C] = KeyService(caller)
+        self.knowledge: KnowledgeService[C] = KnowledgeService(caller)
+        self.search: SearchService[C] = SearchService(caller)
         self.simulator: SimulatorService[C] = SimulatorService(caller)
+        self.survey: SurveyService[C] = SurveyService(caller)
         self.team_chat: TeamChatService[C] = TeamChatService(caller)
+        self.ticket: TicketService[C] = TicketService(caller)
         self.wallboard: WallboardService[C] = WallboardService(caller)
         self.event: EventService[C] = EventService(caller)
         self.webhook: WebhookService[C] = WebhookService(caller)

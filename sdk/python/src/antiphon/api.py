@@ -72,6 +72,10 @@ BackupState = Literal["BACKUP_STATE_UNSPECIFIED", "BACKUP_STATE_RUNNING", "BACKU
     "BACKUP_STATE_FAILED"]
 VerificationState = Literal["VERIFICATION_STATE_UNSPECIFIED", "VERIFICATION_STATE_RUNNING",
     "VERIFICATION_STATE_PASSED", "VERIFICATION_STATE_FAILED"]
+BotKind = Literal["BOT_KIND_UNSPECIFIED", "BOT_KIND_BUILT_IN", "BOT_KIND_LLM", "BOT_KIND_WEBHOOK",
+    "BOT_KIND_GRPC"]
+FieldFormat = Literal["FIELD_FORMAT_UNSPECIFIED", "FIELD_FORMAT_TEXT", "FIELD_FORMAT_EMAIL",
+    "FIELD_FORMAT_PHONE"]
 ChannelHealth = Literal["CHANNEL_HEALTH_UNSPECIFIED", "CHANNEL_HEALTH_UP",
     "CHANNEL_HEALTH_DEGRADED", "CHANNEL_HEALTH_DOWN", "CHANNEL_HEALTH_DISABLED"]
 RouteChangeCause = Literal["ROUTE_CHANGE_CAUSE_UNSPECIFIED", "ROUTE_CHANGE_CAUSE_FAILOVER",
@@ -87,6 +91,52 @@ IncidentState = Literal["INCIDENT_STATE_UNSPECIFIED", "INCIDENT_STATE_REPORTED",
     "INCIDENT_STATE_SCHEDULED", "INCIDENT_STATE_OPEN", "INCIDENT_STATE_RESOLVED"]
 FollowUpState = Literal["FOLLOW_UP_STATE_UNSPECIFIED", "FOLLOW_UP_STATE_PENDING",
     "FOLLOW_UP_STATE_SENT", "FOLLOW_UP_STATE_UNREACHABLE"]
+ArticleState = Literal["ARTICLE_STATE_UNSPECIFIED", "ARTICLE_STATE_DRAFT",
+    "ARTICLE_STATE_IN_REVIEW", "ARTICLE_STATE_PUBLISHED"]
+ArticleAction = Literal["ARTICLE_ACTION_UNSPECIFIED", "ARTICLE_ACTION_SUBMIT",
+    "ARTICLE_ACTION_RETURN", "ARTICLE_ACTION_PUBLISH", "ARTICLE_ACTION_UNPUBLISH",
+    "ARTICLE_ACTION_DISCARD"]
+MarkupKind = Literal["MARKUP_KIND_UNSPECIFIED", "MARKUP_KIND_TEXT", "MARKUP_KIND_PARAGRAPH",
+    "MARKUP_KIND_HEADING", "MARKUP_KIND_BULLET_LIST", "MARKUP_KIND_STEP_LIST",
+    "MARKUP_KIND_LIST_ITEM", "MARKUP_KIND_QUOTE", "MARKUP_KIND_CODE_BLOCK", "MARKUP_KIND_CODE",
+    "MARKUP_KIND_EMPHASIS", "MARKUP_KIND_STRONG", "MARKUP_KIND_LINK", "MARKUP_KIND_IMAGE",
+    "MARKUP_KIND_LINE_BREAK", "MARKUP_KIND_RULE", "MARKUP_KIND_TABLE", "MARKUP_KIND_TABLE_ROW",
+    "MARKUP_KIND_TABLE_HEADER", "MARKUP_KIND_TABLE_CELL"]
+FieldKind = Literal["FIELD_KIND_UNSPECIFIED", "FIELD_KIND_TEXT", "FIELD_KIND_NUMBER",
+    "FIELD_KIND_DATE", "FIELD_KIND_CHOICE"]
+RuleTrigger = Literal["RULE_TRIGGER_UNSPECIFIED", "RULE_TRIGGER_MATCHED",
+    "RULE_TRIGGER_CUSTOMER_REPLIED", "RULE_TRIGGER_SLA_BREACHED"]
+ConversationTrigger = Literal["CONVERSATION_TRIGGER_UNSPECIFIED",
+    "CONVERSATION_TRIGGER_OFFLINE_MESSAGE", "CONVERSATION_TRIGGER_CALLBACK",
+    "CONVERSATION_TRIGGER_TAGGED", "CONVERSATION_TRIGGER_DISPOSITION",
+    "CONVERSATION_TRIGGER_ABANDONED"]
+TicketStatus = Literal["TICKET_STATUS_UNSPECIFIED", "TICKET_STATUS_NEW", "TICKET_STATUS_OPEN",
+    "TICKET_STATUS_PENDING", "TICKET_STATUS_RESOLVED", "TICKET_STATUS_CLOSED"]
+TicketPriority = Literal["TICKET_PRIORITY_UNSPECIFIED", "TICKET_PRIORITY_LOW",
+    "TICKET_PRIORITY_NORMAL", "TICKET_PRIORITY_HIGH", "TICKET_PRIORITY_URGENT"]
+TicketSource = Literal["TICKET_SOURCE_UNSPECIFIED", "TICKET_SOURCE_CONVERSATION",
+    "TICKET_SOURCE_MANUAL", "TICKET_SOURCE_RULE", "TICKET_SOURCE_BOT",
+    "TICKET_SOURCE_OFFLINE_MESSAGE", "TICKET_SOURCE_SURVEY"]
+SlaState = Literal["SLA_STATE_UNSPECIFIED", "SLA_STATE_RUNNING", "SLA_STATE_WARNING",
+    "SLA_STATE_PAUSED", "SLA_STATE_MET", "SLA_STATE_BREACHED"]
+CompensationState = Literal["COMPENSATION_STATE_UNSPECIFIED", "COMPENSATION_STATE_PENDING",
+    "COMPENSATION_STATE_APPROVED", "COMPENSATION_STATE_REJECTED"]
+TicketFollowUpState = Literal["TICKET_FOLLOW_UP_STATE_UNSPECIFIED",
+    "TICKET_FOLLOW_UP_STATE_SCHEDULED", "TICKET_FOLLOW_UP_STATE_STARTED",
+    "TICKET_FOLLOW_UP_STATE_CANCELED"]
+EntryKind = Literal["ENTRY_KIND_UNSPECIFIED", "ENTRY_KIND_COMMENT", "ENTRY_KIND_CREATED",
+    "ENTRY_KIND_CHANGED", "ENTRY_KIND_SLA_WARNING", "ENTRY_KIND_SLA_BREACHED",
+    "ENTRY_KIND_ESCALATED", "ENTRY_KIND_COMPENSATION", "ENTRY_KIND_FOLLOW_UP",
+    "ENTRY_KIND_SUBTASK_RESOLVED", "ENTRY_KIND_PROBLEM_REPORTED", "ENTRY_KIND_NOTIFICATION_FAILED"]
+ActorKind = Literal["ACTOR_KIND_UNSPECIFIED", "ACTOR_KIND_STAFF", "ACTOR_KIND_CUSTOMER",
+    "ACTOR_KIND_RULE", "ACTOR_KIND_SYSTEM"]
+NotificationKind = Literal["NOTIFICATION_KIND_UNSPECIFIED", "NOTIFICATION_KIND_MENTION",
+    "NOTIFICATION_KIND_ASSIGNED", "NOTIFICATION_KIND_CUSTOMER_REPLIED",
+    "NOTIFICATION_KIND_SLA_WARNING", "NOTIFICATION_KIND_SLA_BREACHED",
+    "NOTIFICATION_KIND_ESCALATED", "NOTIFICATION_KIND_APPROVAL_REQUESTED",
+    "NOTIFICATION_KIND_APPROVAL_DECIDED", "NOTIFICATION_KIND_SURVEY_FOLLOW_UP",
+    "NOTIFICATION_KIND_FOLLOW_UP_DUE", "NOTIFICATION_KIND_SUBTASK_RESOLVED",
+    "NOTIFICATION_KIND_PROBLEM_REPORTED", "NOTIFICATION_KIND_RULE", "NOTIFICATION_KIND_UNDELIVERED"]
 AlertKind = Literal["ALERT_KIND_UNSPECIFIED", "ALERT_KIND_SITE_DOWN", "ALERT_KIND_UNSTAFFED",
     "ALERT_KIND_LONGEST_WAIT", "ALERT_KIND_WAIT_DRIFTING", "ALERT_KIND_WAITING",
     "ALERT_KIND_SERVICE_LEVEL", "ALERT_KIND_ASA", "ALERT_KIND_ABANDONMENT", "ALERT_KIND_OCCUPANCY",
@@ -981,6 +1031,7 @@ class OpenRequest(Model):
     attachments: Sequence[Attachment] = ()
     asynchronous: bool = False
     agent: str = ""
+    skip_bot: bool = False
 
 class OpenResponse(Model):
     conversation_id: str = ""
@@ -1653,6 +1704,112 @@ class ExplainAgentResponse(Model):
     channels: Sequence[ChannelEligibility] = ()
     missing_cells: Sequence[str] = ()
 
+class ModelEndpoint(Model):
+    name: str = ""
+    url: str = ""
+    secret_name: str = ""
+    chat_model: str = ""
+    embedding_model: str = ""
+    sites: Sequence[str] = ()
+    reply_tokens_max: int = 0
+
+class AssistFeatures(Model):
+    suggestions: bool = False
+    summaries: bool = False
+    translation: bool = False
+
+class GetAssistSettingsRequest(Model): ...
+
+class GetAssistSettingsResponse(Model):
+    endpoints: Sequence[ModelEndpoint] = ()
+    features: AssistFeatures = UNSET
+    revision: int = 0
+
+class SetAssistSettingsRequest(Model):
+    request_id: str = ""
+    endpoints: Sequence[ModelEndpoint] = ()
+    features: AssistFeatures = UNSET
+    revision: int = 0
+
+class SetAssistSettingsResponse(Model): ...
+
+class TestModelEndpointRequest(Model):
+    name: str = ""
+
+class TestModelEndpointResponse(Model):
+    results: Sequence[ModelTestResult] = ()
+
+class ModelTestResult(Model):
+    model: str = ""
+    duration_ms: int = 0
+    error: str = ""
+
+class GetAssistOptionsRequest(Model):
+    conversation_id: str = ""
+    language: str = ""
+
+class GetAssistOptionsResponse(Model):
+    features: AssistFeatures = UNSET
+    needs_translation: bool = False
+    staff_language: str = ""
+    customer_language: str = ""
+    languages: Sequence[str] = ()
+
+class SuggestReplyRequest(Model):
+    conversation_id: str = ""
+    language: str = ""
+
+class SuggestReplyResponse(Model):
+    text: str = ""
+    sources: Sequence[SuggestionSource] = ()
+    truncated: bool = False
+
+class SuggestionSource(Model):
+    article_id: str = ""
+    title: str = ""
+    url: str = ""
+
+class SummarizeConversationRequest(Model):
+    conversation_id: str = ""
+    language: str = ""
+
+class SummarizeConversationResponse(Model):
+    text: str = ""
+    truncated: bool = False
+
+class Translation(Model):
+    sequence: int = 0
+    message_id: str = ""
+    language: str = ""
+    text: str = ""
+    original: str = ""
+
+class TranslateMessageRequest(Model):
+    conversation_id: str = ""
+    sequence: int = 0
+    language: str = ""
+
+class TranslateMessageResponse(Model):
+    translation: Translation = UNSET
+
+class TranslateReplyRequest(Model):
+    request_id: str = ""
+    conversation_id: str = ""
+    text: str = ""
+    language: str = ""
+
+class TranslateReplyResponse(Model):
+    translation: Translation = UNSET
+
+class ListTranslationsRequest(Model):
+    conversation_id: str = ""
+    page_token: str = ""
+
+class ListTranslationsResponse(Model):
+    translations: Sequence[Translation] = ()
+    next_page_token: str = ""
+    enabled: bool = False
+
 class AttachmentSettings(Model):
     size_bytes_max: int = 0
     allowed_types: Sequence[str] = ()
@@ -2007,6 +2164,66 @@ class ResumeOutboundRequest(Model):
     request_id: str = ""
 
 class ResumeOutboundResponse(Model): ...
+
+class Bot(Model):
+    enabled: bool = False
+    kind: BotKind = "BOT_KIND_UNSPECIFIED"
+    texts: Mapping[str, BotTexts] = EMPTY
+    fields: Sequence[BotField] = ()
+    threshold_percent: int = 0
+    order_lookup: bool = False
+    answer_while_waiting: bool = False
+    ticket_when_closed: bool = False
+    timeout_ms: int = 0
+    url: str = ""
+    secret_name: str = ""
+    instructions: str = ""
+    reply_tokens_max: int = 0
+    conversation_tokens_max: int = 0
+
+class BotTexts(Model):
+    greeting: str = ""
+    suggestions: Sequence[str] = ()
+
+class BotField(Model):
+    name: str = ""
+    questions: Mapping[str, str] = EMPTY
+    format: FieldFormat = "FIELD_FORMAT_UNSPECIFIED"
+
+class ListBotsRequest(Model): ...
+
+class ListBotsResponse(Model):
+    bots: Sequence[AccountBot] = ()
+
+class AccountBot(Model):
+    account: str = ""
+    bot: Bot = UNSET
+    revision: int = 0
+
+class SetBotRequest(Model):
+    request_id: str = ""
+    account: str = ""
+    bot: Bot = UNSET
+    revision: int = 0
+
+class SetBotResponse(Model): ...
+
+class DeleteBotRequest(Model):
+    request_id: str = ""
+    account: str = ""
+
+class DeleteBotResponse(Model): ...
+
+class GetBotChoicesRequest(Model):
+    conversation_id: str = ""
+
+class GetBotChoicesResponse(Model):
+    choices: Sequence[str] = ()
+
+class HandOffConversationRequest(Model):
+    conversation_id: str = ""
+
+class HandOffConversationResponse(Model): ...
 
 class Callback(Model):
     conversation_id: str = ""
@@ -2599,6 +2816,20 @@ class GetAnnotationsResponse(Model):
     disposition: str = ""
     summary: str = ""
     consultations: Sequence[InboxItem] = ()
+    late_notes: Sequence[LateNote] = ()
+
+class LateNote(Model):
+    author: str = ""
+    author_display_name: str = ""
+    text: str = ""
+    wall_ms: int = 0
+
+class AddLateNoteRequest(Model):
+    request_id: str = ""
+    conversation_id: str = ""
+    text: str = ""
+
+class AddLateNoteResponse(Model): ...
 
 class TagConversationRequest(Model):
     request_id: str = ""
@@ -2953,6 +3184,192 @@ class RotateKeyResponse(Model):
     key_id: int = 0
     pending_nodes: Sequence[str] = ()
 
+class Markup(Model):
+    kind: MarkupKind = "MARKUP_KIND_UNSPECIFIED"
+    text: str = ""
+    url: str = ""
+    number: int = 0
+    children: Sequence[Markup] = ()
+
+class ArticleContent(Model):
+    title: str = ""
+    body: str = ""
+    category: str = ""
+    questions: Sequence[str] = ()
+    internal: bool = False
+
+class Article(Model):
+    article_id: str = ""
+    slug: str = ""
+    language: str = ""
+    title: str = ""
+    category: str = ""
+    internal: bool = False
+    state: ArticleState = "ARTICLE_STATE_UNSPECIFIED"
+    published_version: int = 0
+    revision: int = 0
+    author: str = ""
+    author_display_name: str = ""
+    updated_wall_ms: int = 0
+    helpful_votes: int = 0
+    unhelpful_votes: int = 0
+    url: str = ""
+    review_note: str = ""
+    conversation_id: str = ""
+
+class ArticleVersion(Model):
+    version: int = 0
+    title: str = ""
+    author_display_name: str = ""
+    publisher_display_name: str = ""
+    published_wall_ms: int = 0
+
+class HelpArticle(Model):
+    article_id: str = ""
+    language: str = ""
+    title: str = ""
+    category: str = ""
+    excerpt: str = ""
+    url: str = ""
+
+class SearchHelpRequest(Model):
+    query: str = ""
+    language: str = ""
+    limit: int = 0
+    submitted: bool = False
+    account: str = ""
+
+class SearchHelpResponse(Model):
+    articles: Sequence[HelpArticle] = ()
+
+class GetHelpArticleRequest(Model):
+    article_id: str = ""
+
+class GetHelpArticleResponse(Model):
+    article: HelpArticle = UNSET
+    markup: Sequence[Markup] = ()
+
+class VoteArticleRequest(Model):
+    article_id: str = ""
+    helpful: bool = False
+
+class VoteArticleResponse(Model): ...
+
+class SearchArticlesRequest(Model):
+    query: str = ""
+    language: str = ""
+    limit: int = 0
+    conversation_id: str = ""
+
+class ArticleHit(Model):
+    article: Article = UNSET
+    excerpt: str = ""
+    confidence_percent: int = 0
+
+class SearchArticlesResponse(Model):
+    hits: Sequence[ArticleHit] = ()
+    semantic: bool = False
+
+class ListArticlesRequest(Model):
+    state: ArticleState = "ARTICLE_STATE_UNSPECIFIED"
+    language: str = ""
+    category: str = ""
+    page_size: int = 0
+    page_token: str = ""
+
+class ListArticlesResponse(Model):
+    articles: Sequence[Article] = ()
+    next_page_token: str = ""
+    categories: Sequence[str] = ()
+    languages: Sequence[str] = ()
+
+class GetArticleRequest(Model):
+    article_id: str = ""
+    version: int = 0
+
+class GetArticleResponse(Model):
+    article: Article = UNSET
+    content: ArticleContent = UNSET
+    markup: Sequence[Markup] = ()
+    text: str = ""
+    versions: Sequence[ArticleVersion] = ()
+    translations: Sequence[str] = ()
+
+class PreviewArticleRequest(Model):
+    body: str = ""
+
+class PreviewArticleResponse(Model):
+    markup: Sequence[Markup] = ()
+
+class SaveArticleRequest(Model):
+    request_id: str = ""
+    article_id: str = ""
+    revision: int = 0
+    content: ArticleContent = UNSET
+    slug: str = ""
+    language: str = ""
+    conversation_id: str = ""
+    action: ArticleAction = "ARTICLE_ACTION_UNSPECIFIED"
+
+class SaveArticleResponse(Model):
+    article: Article = UNSET
+
+class ChangeArticleRequest(Model):
+    request_id: str = ""
+    article_id: str = ""
+    revision: int = 0
+    action: ArticleAction = "ARTICLE_ACTION_UNSPECIFIED"
+    note: str = ""
+
+class ChangeArticleResponse(Model):
+    article: Article = UNSET
+
+class DeleteArticleRequest(Model):
+    request_id: str = ""
+    article_id: str = ""
+    revision: int = 0
+
+class DeleteArticleResponse(Model): ...
+
+class UploadArticleImageRequest(Model):
+    data: bytes = b""
+
+class UploadArticleImageResponse(Model):
+    image_id: str = ""
+    path: str = ""
+
+class GetArticleImageRequest(Model):
+    image_id: str = ""
+
+class GetArticleImageResponse(Model):
+    content_type: str = ""
+    data: bytes = b""
+
+class ListFailedSearchesRequest(Model): ...
+
+class FailedSearch(Model):
+    query: str = ""
+    language: str = ""
+    count: int = 0
+    last_wall_ms: int = 0
+
+class ListFailedSearchesResponse(Model):
+    searches: Sequence[FailedSearch] = ()
+    missing_cells: Sequence[str] = ()
+
+class SearchTranscriptsRequest(Model):
+    query: str = ""
+    limit: int = 0
+
+class SearchTranscriptsResponse(Model):
+    matches: Sequence[TranscriptMatch] = ()
+    missing_cells: Sequence[str] = ()
+
+class TranscriptMatch(Model):
+    conversation: ConversationSummary = UNSET
+    snippet: str = ""
+    from_note: bool = False
+
 class SimulatedMessage(Model):
     id: str = ""
     from_customer: bool = False
@@ -2983,6 +3400,117 @@ class SetSimulatedOutageRequest(Model):
     down: bool = False
 
 class SetSimulatedOutageResponse(Model): ...
+
+class SurveyAnswers(Model):
+    score: int = 0
+    speed: int = 0
+    resolution: int = 0
+    attitude: int = 0
+    comment: str = ""
+
+class CustomerSurvey(Model):
+    answers: SurveyAnswers = UNSET
+    open: bool = False
+    follow_up: bool = False
+    language: str = ""
+
+class Survey(Model):
+    survey_id: str = ""
+    about_ticket: bool = False
+    answers: SurveyAnswers = UNSET
+    answered_wall_ms: int = 0
+    account: str = ""
+    queue: str = ""
+    agent: str = ""
+    agent_name: str = ""
+    customer_name: str = ""
+    language: str = ""
+    follow_up_ticket_id: str = ""
+
+class SurveyFilter(Model):
+    from_wall_ms: int = 0
+    to_wall_ms: int = 0
+    account: str = ""
+    queue: str = ""
+    agent: str = ""
+    scores: Sequence[int] = ()
+    commented: bool = False
+    survey_id: str = ""
+
+class ScoreSummary(Model):
+    counts: Sequence[int] = ()
+    average_hundredths: int = 0
+
+class SurveySettings(Model):
+    invitations: bool = False
+    invitation_interval_hours: int = 0
+    follow_up_score_max: int = 0
+
+class GetSurveyRequest(Model):
+    survey_id: str = ""
+
+class GetSurveyResponse(Model):
+    survey: CustomerSurvey = UNSET
+
+class AnswerSurveyRequest(Model):
+    request_id: str = ""
+    survey_id: str = ""
+    answers: SurveyAnswers = UNSET
+
+class AnswerSurveyResponse(Model):
+    survey: CustomerSurvey = UNSET
+
+class GetLinkedSurveyRequest(Model):
+    token: str = ""
+
+class GetLinkedSurveyResponse(Model):
+    survey: CustomerSurvey = UNSET
+
+class AnswerLinkedSurveyRequest(Model):
+    request_id: str = ""
+    token: str = ""
+    answers: SurveyAnswers = UNSET
+
+class AnswerLinkedSurveyResponse(Model):
+    survey: CustomerSurvey = UNSET
+
+class ListSurveysRequest(Model):
+    filter: SurveyFilter = UNSET
+    page_size: int = 0
+    page_token: str = ""
+
+class ListSurveysResponse(Model):
+    surveys: Sequence[Survey] = ()
+    next_page_token: str = ""
+    missing_cells: Sequence[str] = ()
+
+class SummarizeSurveysRequest(Model):
+    filter: SurveyFilter = UNSET
+
+class SummarizeSurveysResponse(Model):
+    answered: int = 0
+    follow_ups: int = 0
+    score: ScoreSummary = UNSET
+    speed: ScoreSummary = UNSET
+    resolution: ScoreSummary = UNSET
+    attitude: ScoreSummary = UNSET
+    truncated: bool = False
+    missing_cells: Sequence[str] = ()
+
+class GetSurveySettingsRequest(Model):
+    account: str = ""
+
+class GetSurveySettingsResponse(Model):
+    settings: SurveySettings = UNSET
+    revision: int = 0
+
+class SetSurveySettingsRequest(Model):
+    request_id: str = ""
+    account: str = ""
+    settings: SurveySettings = UNSET
+    revision: int = 0
+
+class SetSurveySettingsResponse(Model): ...
 
 class Room(Model):
     room: str = ""
@@ -3027,6 +3555,450 @@ class MarkRoomReadRequest(Model):
     number: int = 0
 
 class MarkRoomReadResponse(Model): ...
+
+class TicketSettings(Model):
+    departments: Sequence[Department] = ()
+    types: Sequence[TicketType] = ()
+    fields: Sequence[CustomField] = ()
+    dispatch_rules: Sequence[DispatchRule] = ()
+    automation_rules: Sequence[AutomationRule] = ()
+    conversation_rules: Sequence[ConversationRule] = ()
+    sla_policies: Sequence[SlaPolicy] = ()
+    compensation_limit_minor: int = 0
+    currency: str = ""
+    product_team: Sequence[str] = ()
+    level_attribute: str = ""
+    close_after_days: int = 0
+    retention_days: int = 0
+
+class Department(Model):
+    key: str = ""
+    name: str = ""
+    members: Sequence[str] = ()
+    private: bool = False
+    tier1: Sequence[str] = ()
+    tier2: Sequence[str] = ()
+    tier3: Sequence[str] = ()
+
+class TicketType(Model):
+    key: str = ""
+    name: str = ""
+
+class CustomField(Model):
+    key: str = ""
+    name: str = ""
+    kind: FieldKind = "FIELD_KIND_UNSPECIFIED"
+    options: Sequence[str] = ()
+    required: bool = False
+
+class DispatchRule(Model):
+    name: str = ""
+    conditions: TicketConditions = UNSET
+    changes: TicketChanges = UNSET
+
+class AutomationRule(Model):
+    name: str = ""
+    trigger: RuleTrigger = "RULE_TRIGGER_UNSPECIFIED"
+    conditions: TicketConditions = UNSET
+    changes: TicketChanges = UNSET
+    notify: Sequence[str] = ()
+
+class ConversationRule(Model):
+    name: str = ""
+    trigger: ConversationTrigger = "CONVERSATION_TRIGGER_UNSPECIFIED"
+    value: str = ""
+    queues: Sequence[str] = ()
+    subject: str = ""
+    changes: TicketChanges = UNSET
+    internal: bool = False
+
+class SlaPolicy(Model):
+    name: str = ""
+    conditions: TicketConditions = UNSET
+    first_response_minutes: int = 0
+    resolution_minutes: int = 0
+    hours: str = ""
+    warning_percent: int = 0
+    escalation_minutes: int = 0
+
+class Ticket(Model):
+    ticket_id: str = ""
+    account: str = ""
+    customer: str = ""
+    language: str = ""
+    subject: str = ""
+    assignee: str = ""
+    customer_name: str = ""
+    assignee_name: str = ""
+    status: TicketStatus = "TICKET_STATUS_UNSPECIFIED"
+    priority: TicketPriority = "TICKET_PRIORITY_UNSPECIFIED"
+    type: str = ""
+    department: str = ""
+    tier: int = 0
+    tags: Sequence[str] = ()
+    fields: Mapping[str, str] = EMPTY
+    conversation_ids: Sequence[str] = ()
+    customer_level: str = ""
+    source: TicketSource = "TICKET_SOURCE_UNSPECIFIED"
+    internal: bool = False
+    parent_id: str = ""
+    problem: bool = False
+    problem_id: str = ""
+    reported_wall_ms: int = 0
+    with_supervisor: bool = False
+    sla: TicketSla = UNSET
+    compensations: Sequence[Compensation] = ()
+    follow_ups: Sequence[TicketFollowUp] = ()
+    created_by: str = ""
+    created_wall_ms: int = 0
+    updated_wall_ms: int = 0
+    resolved_wall_ms: int = 0
+    revision: int = 0
+    queue: str = ""
+    site: str = ""
+
+class SlaTarget(Model):
+    state: SlaState = "SLA_STATE_UNSPECIFIED"
+    due_wall_ms: int = 0
+    minutes: int = 0
+
+class TicketSla(Model):
+    policy: str = ""
+    first_response: SlaTarget = UNSET
+    resolution: SlaTarget = UNSET
+    due_wall_ms: int = 0
+    breached: bool = False
+
+class Compensation(Model):
+    number: int = 0
+    amount_minor: int = 0
+    currency: str = ""
+    reason: str = ""
+    state: CompensationState = "COMPENSATION_STATE_UNSPECIFIED"
+    requested_by: str = ""
+    decided_by: str = ""
+    wall_ms: int = 0
+
+class TicketFollowUp(Model):
+    number: int = 0
+    due_wall_ms: int = 0
+    user: str = ""
+    note: str = ""
+    state: TicketFollowUpState = "TICKET_FOLLOW_UP_STATE_UNSPECIFIED"
+    conversation_id: str = ""
+
+class FieldChange(Model):
+    field: str = ""
+    from_: str = ""
+    to: str = ""
+
+class TicketAttachment(Model):
+    id: str = ""
+    name: str = ""
+    content_type: str = ""
+    size_bytes: int = 0
+
+class TicketEntry(Model):
+    sequence: int = 0
+    kind: EntryKind = "ENTRY_KIND_UNSPECIFIED"
+    wall_ms: int = 0
+    actor_kind: ActorKind = "ACTOR_KIND_UNSPECIFIED"
+    actor: str = ""
+    actor_name: str = ""
+    text: str = ""
+    public: bool = False
+    attachments: Sequence[TicketAttachment] = ()
+    mentions: Sequence[str] = ()
+    changes: Sequence[FieldChange] = ()
+    number: int = 0
+
+class NewComment(Model):
+    text: str = ""
+    public: bool = False
+    attachment_ids: Sequence[str] = ()
+
+class TicketChanges(Model):
+    subject: str | None = None
+    status: TicketStatus = "TICKET_STATUS_UNSPECIFIED"
+    priority: TicketPriority = "TICKET_PRIORITY_UNSPECIFIED"
+    type: str | None = None
+    department: str | None = None
+    assignee: str | None = None
+    add_tags: Sequence[str] = ()
+    remove_tags: Sequence[str] = ()
+    fields: Mapping[str, str] = EMPTY
+    customer_level: str | None = None
+    problem_id: str | None = None
+    link_conversation_id: str = ""
+
+class TicketConditions(Model):
+    statuses: Sequence[TicketStatus] = ()
+    priorities: Sequence[TicketPriority] = ()
+    types: Sequence[str] = ()
+    departments: Sequence[str] = ()
+    tags: Sequence[str] = ()
+    customer_levels: Sequence[str] = ()
+    accounts: Sequence[str] = ()
+    sources: Sequence[TicketSource] = ()
+
+class TicketFilter(Model):
+    conditions: TicketConditions = UNSET
+    assignee: str | None = None
+    mine: bool = False
+    query: str = ""
+    account: str = ""
+    customer: str = ""
+    conversation_id: str = ""
+    problem_id: str = ""
+    problems: bool = False
+    breached: bool = False
+    escalated: bool = False
+    awaiting_approval: bool = False
+    by_due_time: bool = False
+
+class CreateTicketRequest(Model):
+    request_id: str = ""
+    conversation_id: str = ""
+    account: str = ""
+    customer: str = ""
+    parent_id: str = ""
+    problem: bool = False
+    subject: str = ""
+    description: NewComment = UNSET
+    changes: TicketChanges = UNSET
+    customer_name: str = ""
+    language: str = ""
+    internal: bool = False
+
+class CreateTicketResponse(Model):
+    ticket: Ticket = UNSET
+
+class GetTicketRequest(Model):
+    ticket_id: str = ""
+    before_sequence: int = 0
+
+class GetTicketResponse(Model):
+    ticket: Ticket = UNSET
+    entries: Sequence[TicketEntry] = ()
+    has_earlier_entries: bool = False
+    subtasks: Sequence[Ticket] = ()
+
+class ListTicketsRequest(Model):
+    view_id: str = ""
+    filter: TicketFilter = UNSET
+    page_size: int = 0
+    page_token: str = ""
+
+class ListTicketsResponse(Model):
+    tickets: Sequence[Ticket] = ()
+    next_page_token: str = ""
+    missing_cells: Sequence[str] = ()
+
+class UpdateTicketRequest(Model):
+    request_id: str = ""
+    ticket_id: str = ""
+    revision: int = 0
+    changes: TicketChanges = UNSET
+    comment: NewComment = UNSET
+
+class UpdateTicketResponse(Model):
+    ticket: Ticket = UNSET
+
+class TicketRevision(Model):
+    ticket_id: str = ""
+    revision: int = 0
+
+class BulkUpdateTicketsRequest(Model):
+    request_id: str = ""
+    tickets: Sequence[TicketRevision] = ()
+    changes: TicketChanges = UNSET
+    comment: NewComment = UNSET
+
+class BulkFailure(Model):
+    ticket_id: str = ""
+    reason: str = ""
+    message: str = ""
+
+class BulkUpdateTicketsResponse(Model):
+    updated: int = 0
+    failures: Sequence[BulkFailure] = ()
+
+class EscalateTicketRequest(Model):
+    request_id: str = ""
+    ticket_id: str = ""
+    to_supervisor: bool = False
+    reason: str = ""
+
+class EscalateTicketResponse(Model):
+    ticket: Ticket = UNSET
+
+class ReportProblemRequest(Model):
+    request_id: str = ""
+    ticket_id: str = ""
+    note: str = ""
+
+class ReportProblemResponse(Model):
+    ticket: Ticket = UNSET
+
+class RequestCompensationRequest(Model):
+    request_id: str = ""
+    ticket_id: str = ""
+    amount_minor: int = 0
+    reason: str = ""
+
+class RequestCompensationResponse(Model):
+    ticket: Ticket = UNSET
+
+class DecideCompensationRequest(Model):
+    request_id: str = ""
+    ticket_id: str = ""
+    number: int = 0
+    approve: bool = False
+    note: str = ""
+
+class DecideCompensationResponse(Model):
+    ticket: Ticket = UNSET
+
+class ScheduleFollowUpRequest(Model):
+    request_id: str = ""
+    ticket_id: str = ""
+    due_wall_ms: int = 0
+    user: str = ""
+    note: str = ""
+
+class ScheduleFollowUpResponse(Model):
+    ticket: Ticket = UNSET
+
+class CancelFollowUpRequest(Model):
+    request_id: str = ""
+    ticket_id: str = ""
+    number: int = 0
+
+class CancelFollowUpResponse(Model):
+    ticket: Ticket = UNSET
+
+class CreateTicketUploadRequest(Model):
+    ticket_id: str = ""
+    name: str = ""
+    size_bytes: int = 0
+
+class CreateTicketUploadResponse(Model):
+    path: str = ""
+
+class GetTicketDownloadRequest(Model):
+    ticket_id: str = ""
+    sequence: int = 0
+    attachment_id: str = ""
+
+class GetTicketDownloadResponse(Model):
+    url: str = ""
+
+class TicketView(Model):
+    view_id: str = ""
+    name: str = ""
+    filter: TicketFilter = UNSET
+    shared: bool = False
+    revision: int = 0
+    standard: bool = False
+    count: int = 0
+    has_more: bool = False
+
+class ListTicketViewsRequest(Model): ...
+
+class ListTicketViewsResponse(Model):
+    views: Sequence[TicketView] = ()
+    missing_cells: Sequence[str] = ()
+
+class SaveTicketViewRequest(Model):
+    request_id: str = ""
+    view: TicketView = UNSET
+
+class SaveTicketViewResponse(Model):
+    view: TicketView = UNSET
+
+class DeleteTicketViewRequest(Model):
+    request_id: str = ""
+    view_id: str = ""
+
+class DeleteTicketViewResponse(Model): ...
+
+class TicketNotification(Model):
+    notification_id: str = ""
+    kind: NotificationKind = "NOTIFICATION_KIND_UNSPECIFIED"
+    ticket_id: str = ""
+    subject: str = ""
+    actor_name: str = ""
+    wall_ms: int = 0
+    read: bool = False
+
+class ListTicketNotificationsRequest(Model): ...
+
+class ListTicketNotificationsResponse(Model):
+    notifications: Sequence[TicketNotification] = ()
+    unread_count: int = 0
+    missing_cells: Sequence[str] = ()
+
+class MarkTicketNotificationsReadRequest(Model):
+    ticket_id: str = ""
+
+class MarkTicketNotificationsReadResponse(Model): ...
+
+class TicketStaff(Model):
+    user: str = ""
+    display_name: str = ""
+    supervisor: bool = False
+
+class GetTicketSettingsRequest(Model): ...
+
+class GetTicketSettingsResponse(Model):
+    settings: TicketSettings = UNSET
+    revision: int = 0
+    staff: Sequence[TicketStaff] = ()
+    hours: Sequence[str] = ()
+    accounts: Sequence[str] = ()
+
+class SetTicketSettingsRequest(Model):
+    request_id: str = ""
+    settings: TicketSettings = UNSET
+    revision: int = 0
+
+class SetTicketSettingsResponse(Model): ...
+
+class CustomerTicket(Model):
+    ticket_id: str = ""
+    subject: str = ""
+    status: TicketStatus = "TICKET_STATUS_UNSPECIFIED"
+    created_wall_ms: int = 0
+    updated_wall_ms: int = 0
+
+class CustomerComment(Model):
+    sequence: int = 0
+    from_customer: bool = False
+    author_name: str = ""
+    text: str = ""
+    attachments: Sequence[TicketAttachment] = ()
+    wall_ms: int = 0
+
+class ListMyTicketsRequest(Model): ...
+
+class ListMyTicketsResponse(Model):
+    tickets: Sequence[CustomerTicket] = ()
+
+class GetMyTicketRequest(Model):
+    ticket_id: str = ""
+
+class GetMyTicketResponse(Model):
+    ticket: CustomerTicket = UNSET
+    comments: Sequence[CustomerComment] = ()
+
+class ReplyToMyTicketRequest(Model):
+    request_id: str = ""
+    ticket_id: str = ""
+    text: str = ""
+    attachment_ids: Sequence[str] = ()
+
+class ReplyToMyTicketResponse(Model):
+    ticket: CustomerTicket = UNSET
 
 class Figures(Model):
     waiting: int = 0
@@ -3249,6 +4221,7 @@ class GetWidgetResponse(Model):
     wait_estimate: WaitEstimate = UNSET
     opens_wall_ms: int = 0
     site: str = ""
+    bot_available: bool = False
 
 class GetWidgetSettingsRequest(Model):
     account: str = ""

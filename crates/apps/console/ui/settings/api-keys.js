@@ -13,9 +13,10 @@ import { AddButton, Page } from "./kit/page.js";
 import { t } from "./messages.js";
 
 const SCOPES = [
-  "agents:write", "audit:read", "channels:read", "channels:write", "cluster:read", "cluster:write", "conversations:write",
-  "customers:read", "customers:write", "events:read", "incidents:read", "incidents:write",
-  "supervisor:read", "supervisor:write", "webhooks:read", "webhooks:write",
+  "agents:write", "audit:read", "bots:write", "channels:read", "channels:write", "cluster:read", "cluster:write",
+  "conversations:write", "customers:read", "customers:write", "events:read", "incidents:read", "incidents:write",
+  "knowledge:read", "knowledge:write", "supervisor:read", "supervisor:write", "surveys:read", "tickets:read",
+  "tickets:write", "webhooks:read", "webhooks:write",
 ];
 const DAY_MS = 86_400_000;
 

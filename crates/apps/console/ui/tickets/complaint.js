@@ -96,7 +96,7 @@ export function FollowUps({ ticket }) {
       <${MessageText} text=${it.note} />
       <p class="row muted sm">
         <span class="grow clip">${plain(userName(it.user))}</span>
-        ${it.state === "FOLLOW_UP_STATE_SCHEDULED" && html`<button type="button" class="btn small" onClick=${() => cancel(it.number)}>
+        ${it.state === "TICKET_FOLLOW_UP_STATE_SCHEDULED" && html`<button type="button" class="btn small" onClick=${() => cancel(it.number)}>
           ${t("cancelFollowUp")}
         </button>`}
       </p>
