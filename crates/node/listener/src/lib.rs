@@ -12,6 +12,7 @@
 //! The services are defined in the `api`, `raft` and `forward` crates.
 
 mod api_tls;
+mod client_address;
 mod descriptors;
 mod eviction;
 mod health;
@@ -51,6 +52,7 @@ use self::descriptors::DescriptorShare;
 use self::eviction::{Activity, EvictionPolicy, Evictor, Slot};
 use self::preface::{HttpProtocol, PrefacedConn};
 
+pub use self::client_address::client_address;
 pub use api_tls::ApiTls;
 pub use descriptors::{OPEN_FILES_MIN, Port};
 pub use health::Health;

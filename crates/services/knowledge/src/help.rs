@@ -11,7 +11,7 @@ mod pages;
 mod texts;
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -140,24 +140,11 @@ impl Service {
         }
     }
 
-    /// Returns the rightmost address in `X-Forwarded-For` that a trusted proxy has reported.
+    /// Returns the reader's IP address, also behind a trusted proxy.
     fn client_address(&self, request: &Parts) -> Option<IpAddr> {
         let trusted = self.context.config.borrow().proxy.trusted_networks();
-        let lines = request.headers.get_all("x-forwarded-for").iter().rev();
-        let hops = lines.flat_map(|line| line.to_str().unwrap_or_default().rsplit(','));
-        let with_port = |hop: &str| hop.parse().ok().map(|it: SocketAddr| it.ip());
-        let hops = (hops.map(str::trim)).map_while(|hop| hop.parse().ok().or(with_port(hop)));
-        let mut address = request.extensions.get::<RemoteAddress>()?.0.ip();
-        for hop in hops {
-            if !trusted
-                .iter()
-                .any(|it| it.contains(&address.to_canonical()))
-            {
-                break;
-            }
-            address = hop;
-        }
-        Some(address)
+        let remote = request.extensions.get::<RemoteAddress>()?.0.ip();
+        Some(listener::client_address(remote, &request.headers, &trusted))
     }
 
     async fn overview(&self, request: &Parts, turn: &Turn) -> Result<Response, Refusal> {

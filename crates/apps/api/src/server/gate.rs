@@ -4,7 +4,6 @@
 //! caller. Only health checks and reflection need no rule. The handler finds the [`Caller`] in the
 //! request's extensions and checks the object.
 
-mod client_address;
 mod rate_limit;
 mod request_body;
 mod revocation;
@@ -17,7 +16,7 @@ use config::RateLimitConfig;
 use futures::future::{self, BoxFuture};
 use futures::{FutureExt, TryFutureExt};
 use ipnet::IpNet;
-use listener::RemoteAddress;
+use listener::{RemoteAddress, client_address};
 use platform::Executor;
 use ports::{Authenticator, Caller};
 use proto_api::rpc::RpcInfo;
@@ -30,7 +29,6 @@ use tonic::codegen::http::{HeaderMap, Request, Response};
 use tonic::service::AxumBody;
 use tower::{Layer, Service};
 
-use self::client_address::client_address;
 use self::rate_limit::{Budget, RateLimits};
 use self::request_body::{DeadlineBody, ThrottledBody};
 use self::revocation::Credential;

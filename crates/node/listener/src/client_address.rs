@@ -2,8 +2,8 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use http::HeaderMap;
 use ipnet::IpNet;
-use tonic::codegen::http::HeaderMap;
 
 const FORWARDED_FOR: &str = "x-forwarded-for";
 
@@ -12,7 +12,7 @@ const FORWARDED_FOR: &str = "x-forwarded-for";
 /// Each proxy appends its own peer to `X-Forwarded-For`, so the client is the rightmost hop that is
 /// not in `trusted`. The client can forge everything to the left of it. If a hop is malformed, the
 /// request is attributed to the proxy that reported it.
-pub(super) fn client_address(remote: IpAddr, headers: &HeaderMap, trusted: &[IpNet]) -> IpAddr {
+pub fn client_address(remote: IpAddr, headers: &HeaderMap, trusted: &[IpNet]) -> IpAddr {
     let lines = headers.get_all(FORWARDED_FOR).iter().rev();
     let mut hops = lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b','));
     let mut address = remote.to_canonical();
