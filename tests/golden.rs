@@ -83,6 +83,39 @@ async fn check_content(machine: &Machine, node: &Node<'_>) -> anyhow::Result<()>
         .await
 }
 
+/// Waits until a search by text finds the archived conversation.
+async fn wait_until_found(machine: &Machine, node: &Node<'_>) -> anyhow::Result<()> {
+    let id = saved(machine, "archived-id")?;
+    wait_until("the archive to be indexed", || async {
+        let expected = [id.as_str(), "Wo ist mein Paket?"];
+        node.ensure_prints("search Paket", &expected).await.is_ok()
+    })
+    .await
+}
+
+/// Checks that the node indexes its archive on disk, and does so again after damage to the index.
+async fn check_search_index(machine: &Machine, node: Node<'_>) -> anyhow::Result<()> {
+    let dictionaries = || -> anyhow::Result<_> {
+        let mut files = machine.files()?;
+        files.retain(|path, _| path.extension().is_some_and(|it| it == "term"));
+        ensure!(!files.is_empty(), "no index is on disk");
+        Ok(files)
+    };
+    wait_until_found(machine, &node).await?;
+    node.kill().await?;
+    let mut damaged = dictionaries()?;
+    for (path, bytes) in &mut damaged {
+        bytes[0] ^= 1;
+        fs::write(path, bytes)?;
+    }
+    let node = serve(machine).await?;
+    wait_until_found(machine, &node).await?;
+    node.kill().await?;
+    let is_rebuilt = dictionaries()?.keys().all(|it| !damaged.contains_key(it));
+    ensure!(is_rebuilt, "the damaged index is still in use");
+    Ok(())
+}
+
 async fn check_data_directory(release: &str) -> anyhow::Result<()> {
     let machine = unpack(release)?;
     let verified = machine.succeed("verify --data data").await?;
@@ -94,7 +127,11 @@ async fn check_data_directory(release: &str) -> anyhow::Result<()> {
         let shown = node.ensure_prints(&show, &["Sind Sie noch da?"]);
         shown.await.is_ok()
     })
-    .await
+    .await?;
+    match RELEASES.last() == Some(&release) {
+        true => check_search_index(&machine, node).await,
+        false => Ok(()),
+    }
 }
 
 async fn check_backup(release: &str, directory: &str) -> anyhow::Result<()> {

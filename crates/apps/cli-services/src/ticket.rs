@@ -1,6 +1,8 @@
 //! `antiphon ticket`: creates and changes tickets, and replaces their settings.
 
 mod read;
+#[cfg(test)]
+mod wording_test;
 
 use std::path::Path;
 
@@ -132,8 +134,9 @@ async fn compensate(target: Target, amount_minor: u64, reason: String) -> Result
             .and_then(|mut it| it.compensations.pop())
             .unwrap_or_default();
         format!(
-            "compensation {} is {}",
+            "compensation {} of {} is {}",
             new.number,
+            read::money(new.amount_minor, &new.currency),
             read::label(new.state())
         )
     };
@@ -289,15 +292,32 @@ async fn bulk_update(
         OutputFormat::Json => print::<api::BulkUpdateTicketsRequest>(&response)?,
         OutputFormat::Table => eprintln!("tickets updated: {}", response.updated),
     }
-    let Some(first) = response.failures.first() else {
-        return Ok(Exit::Ok);
-    };
-    let lines = response
-        .failures
-        .iter()
-        .map(|it| format!("{}: {}", it.ticket_id, it.message));
-    let error = CliError::new(Vec::from_iter(lines).join("; ")).with_reason(&first.reason);
-    Err(error.with_hint(format!("antiphon ticket show {}", first.ticket_id)))
+    bulk_error(&response).map_or(Ok(Exit::Ok), Err)
+}
+
+/// Describes the tickets that a bulk update did not change, grouped by cause.
+fn bulk_error(response: &api::BulkUpdateTicketsResponse) -> Option<CliError> {
+    let first = response.failures.first()?;
+    let mut by_cause = std::collections::BTreeMap::<&str, Vec<&str>>::new();
+    for it in &response.failures {
+        by_cause.entry(&it.message).or_default().push(&it.ticket_id);
+    }
+    let causes = (by_cause.iter()).map(|(cause, ids)| format!("{} ({cause})", ids.join(", ")));
+    let failed = response.failures.len();
+    let message = format!(
+        "could not update {failed} of {} tickets: {}",
+        failed + response.updated as usize,
+        Vec::from_iter(causes).join("; ")
+    );
+    let hint = format!(
+        "check with `antiphon ticket show {}`, then repeat the command for the listed tickets only",
+        first.ticket_id
+    );
+    Some(
+        CliError::new(message)
+            .with_reason(&first.reason)
+            .with_hint(hint),
+    )
 }
 
 async fn settings(conn: &CliConnection, file: Option<&Path>) -> Result<Exit, CliError> {

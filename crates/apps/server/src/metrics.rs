@@ -15,6 +15,7 @@ const SERVICE_METRICS: &[&[MetricDesc]] = &[
     assist::METRICS,
     audit::METRICS,
     backup::METRICS,
+    bots::METRICS,
     channels::METRICS,
     webhooks::METRICS,
 ];

@@ -7,7 +7,9 @@ use std::path::Path;
 use tantivy::collector::TopDocs;
 use tantivy::directory::MmapDirectory;
 use tantivy::indexer::{IndexWriterOptions, LogMergePolicy};
-use tantivy::query::{BooleanQuery, BoostQuery, ConstScoreQuery, DisjunctionMaxQuery, TermQuery};
+use tantivy::query::{
+    BooleanQuery, BoostQuery, ConstScoreQuery, DisjunctionMaxQuery, Occur, TermQuery,
+};
 use tantivy::schema::{
     Field, IndexRecordOption, STORED, STRING, Schema, TextFieldIndexing, TextOptions, Value as _,
 };
@@ -47,7 +49,7 @@ pub struct Document<'a> {
     pub title: &'a str,
     /// The other text.
     pub text: &'a str,
-    /// Exact terms for [`Query::filters`].
+    /// Exact terms for [`Query::filters`], which do not start with `!`.
     pub filters: &'a [String],
 }
 
@@ -58,7 +60,8 @@ pub struct Query<'a> {
     pub text: &'a str,
     /// True if one word is enough for a match. Otherwise a document must have all of them.
     pub any_word: bool,
-    /// A document must have at least one term of each list.
+    /// A document must meet at least one condition of each list. A condition is a term that it must
+    /// have, or `!` followed by a term that it must not have.
     pub filters: &'a [Vec<String>],
     /// The maximum number of hits.
     pub limit: usize,
@@ -181,12 +184,15 @@ impl Index {
         if wanted.is_empty() || query.limit == 0 {
             return Ok(Vec::new());
         }
-        let mut required = vec![self.text_query(&wanted, query.any_word)];
-        required.extend(query.filters.iter().map(|terms| self.filter_query(terms)));
+        let mut required = vec![(Occur::Must, self.text_query(&wanted, query.any_word))];
+        required.extend(query.filters.iter().map(|terms| self.filter_clause(terms)));
         let searcher = self.reader.searcher();
         let top = TopDocs::with_limit(query.limit).order_by_score();
         let mut hits = Vec::new();
-        let required = combine(required, BooleanQuery::intersection);
+        let required: BoxedQuery = match <[_; 1]>::try_from(required) {
+            Ok([(_, text)]) => text,
+            Err(clauses) => Box::new(BooleanQuery::new(clauses)),
+        };
         for (score, address) in searcher.search(&*required, &top)? {
             let stored: TantivyDocument = searcher.doc(address)?;
             let id = stored.get_first(self.fields.id).and_then(|id| id.as_str());
@@ -211,14 +217,21 @@ impl Index {
         }
     }
 
-    fn filter_query(&self, terms: &[String]) -> BoxedQuery {
-        let terms = terms
-            .iter()
-            .map(|term| term_query(self.fields.filter, term));
-        Box::new(ConstScoreQuery::new(
-            Box::new(BooleanQuery::union(terms.collect())),
-            0.0,
-        ))
+    fn filter_clause(&self, conditions: &[String]) -> (Occur, BoxedQuery) {
+        let has = |term: &str| term_query(self.fields.filter, term);
+        if !conditions.iter().any(|it| it.starts_with('!')) {
+            let any = BooleanQuery::union(conditions.iter().map(|it| has(it)).collect());
+            return (
+                Occur::Must,
+                Box::new(ConstScoreQuery::new(Box::new(any), 0.0)),
+            );
+        }
+        // Excluding the documents that fail every condition avoids a walk over all the others.
+        let fails = conditions.iter().map(|it| match it.strip_prefix('!') {
+            Some(term) => (Occur::Must, has(term)),
+            None => (Occur::MustNot, has(it)),
+        });
+        (Occur::MustNot, Box::new(BooleanQuery::new(fails.collect())))
     }
 }
 
@@ -370,6 +383,15 @@ mod tests {
             found(&index, "lost bag", false, &[vec!["closed".into()]]),
             "b"
         );
+        for (conditions, ids) in [
+            ("!closed", "a"),
+            ("!open open", "ab"),
+            ("!open x", "b"),
+            ("", ""),
+        ] {
+            let list = conditions.split_whitespace().map(str::to_owned).collect();
+            assert_eq!(found(&index, "lost bag", false, &[list]), ids);
+        }
         assert_eq!(found(&index, "Flug suitcase", false, &[]), "");
         assert_eq!(found(&index, "Flug unknown", true, &[]), "c");
         assert_eq!(found(&index, "replaced", true, &[]), "");

@@ -25,9 +25,8 @@ const MAX_SOURCE_DEPTH: usize = 8;
 /// The configuration of an external service.
 #[derive(Debug, Clone, Copy)]
 pub struct ExternalService<'c> {
-    /// The configuration key for the service's address. The same key with the suffix `_ca_file`
-    /// sets its CA file.
-    pub key: &'static str,
+    /// The configuration key that sets `ca_file`, for error messages.
+    pub ca_file_key: &'static str,
     /// The service's URL: `http://host:port` or `https://host:port`.
     pub address: &'c str,
     /// The path of a PEM file with the trusted CA certificates. If empty, the system bundle is
@@ -55,8 +54,7 @@ impl ExternalService<'_> {
                 let host = endpoint.uri().host().unwrap_or_default();
                 // An IPv6 address has brackets in a URI but not in a certificate.
                 let host = host.trim_matches(['[', ']']).to_owned();
-                let key = format!("{}_ca_file", self.key);
-                let roots = ca_roots::read(env, (&key, self.ca_file)).await?;
+                let roots = ca_roots::read(env, (self.ca_file_key, self.ca_file)).await?;
                 let tls = ClientTlsConfig::new()
                     .domain_name(host)
                     .ca_certificate(Certificate::from_pem(roots));

@@ -113,7 +113,7 @@ impl Telemetry {
             return Ok((Self::default(), env));
         }
         let collector = ExternalService {
-            key: "telemetry.otlp",
+            ca_file_key: "telemetry.otlp_ca_file",
             address: &options.collector,
             ca_file: &options.ca_file,
             connect_timeout: EXPORT_TIMEOUT,

@@ -11,6 +11,7 @@ use proto_internal::raft::v1::{BotActionRequest, BotActionResponse};
 use records::{Key, Records};
 use requests::bot_records::BOT_ACCOUNT;
 use requests::methods::{Handlers, Target};
+use types::ids::Sequence;
 use types::version::BOTS_VERSION;
 
 use super::LeaderHandler;
@@ -53,7 +54,16 @@ impl LeaderHandler {
         let command = convert::bot_action(request)?;
         let handed_off =
             (command.conversation()).filter(|_| matches!(command, Command::HandOff(_)));
-        let result = self.execute(command).await?;
+        let result = match command {
+            Command::Close(_) => {
+                let conditional = Self {
+                    handle: (self.handle).unless_unread_after(Sequence(request.read_sequence)),
+                    ..self.clone()
+                };
+                conditional.execute(command).await?
+            }
+            _ => self.execute(command).await?,
+        };
         if let Some(conversation) = handed_off {
             // A first message that arrived after the `Open` has not chosen the queue yet.
             self.spawn_reclassify(conversation, None);

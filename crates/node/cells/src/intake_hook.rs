@@ -86,7 +86,7 @@ impl IntakeHookClient {
         }
         let call_timeout = Duration::from_millis(config.hook_timeout_ms);
         let service = ExternalService {
-            key: "intake.hook",
+            ca_file_key: "intake.hook_ca_file",
             address: &config.hook,
             ca_file: &config.hook_ca_file,
             connect_timeout: CONNECT_TIMEOUT,

@@ -46,6 +46,8 @@ pub(crate) enum ActorMessage {
         command: Box<Command>,
         /// The record transaction that the command carries, if any.
         txn: Option<Arc<records::Txn>>,
+        /// If set, the command is refused if a customer's message may follow this item.
+        read_sequence: Option<Sequence>,
         /// The trace that the command belongs to, if it is traced.
         trace: Option<Box<TraceContext>>,
         answer: ReplySender<CommandResult>,

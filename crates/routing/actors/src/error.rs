@@ -46,6 +46,10 @@ pub enum CellActionError {
         /// The ID of the lost conversation.
         conversation: ConversationId,
     },
+    /// A message from the customer that the caller has not read is in the transcript, or may be in
+    /// flight. The action was not applied.
+    #[error("the conversation has changed since it was read")]
+    Overtaken,
     /// The replica has stopped.
     #[error("the replica has stopped")]
     Stopped,

@@ -12,7 +12,7 @@ use acd::agent::Agent;
 use acd::command::{Command, LeaseState};
 use acd::conversation::{Conversation, Phase};
 use acd::event::Event;
-use acd::transcript::Item;
+use acd::transcript::{Author, Item};
 use types::ids::{AgentId, CellTime, ConversationId, Sequence, Session, SiteId};
 
 use crate::leases::{LeaseTimeouts, SessionLease};
@@ -132,6 +132,17 @@ pub(crate) fn owner(cell: &Cell, id: ConversationId) -> Option<AgentId> {
 /// Returns the sequence number of a conversation's last item.
 pub(crate) fn last_sequence(cell: &Cell, id: ConversationId) -> Option<Sequence> {
     cell.conversation(id).map(|found| found.last_sequence())
+}
+
+/// Returns true if a conversation has a message from its customer after `cursor`.
+pub(crate) fn has_customer_message_after(
+    cell: &Cell,
+    id: ConversationId,
+    cursor: Sequence,
+) -> bool {
+    let is_customers =
+        |item: Item| (item.message()).is_some_and(|it| it.author == Author::Customer);
+    (cell.conversation(id)).is_some_and(|it| it.items_after(cursor, usize::MAX).any(is_customers))
 }
 
 /// Returns true if the conversation is in the cell's state.

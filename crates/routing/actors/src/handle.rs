@@ -160,6 +160,8 @@ pub struct CellHandle {
     trace: Option<Box<TraceContext>>,
     /// The transaction that actions submitted through this handle carry, if any.
     txn: Option<Arc<Txn>>,
+    /// The condition of [`Self::unless_unread_after`], if any.
+    read_sequence: Option<Sequence>,
 }
 
 /// Starts the leader tasks of a cell that has no control group. Its state machine version and its
@@ -206,6 +208,7 @@ pub fn start_cell(
         core,
         trace: None,
         txn: None,
+        read_sequence: None,
     };
     (handle, task)
 }
@@ -218,6 +221,17 @@ impl CellHandle {
             core: self.core.clone(),
             trace: Some(Box::new(trace)),
             txn: self.txn.clone(),
+            read_sequence: self.read_sequence,
+        }
+    }
+
+    /// Returns a handle whose actions on a conversation fail with [`CellActionError::Overtaken`] if
+    /// a customer's message follows the item `read_sequence`, or if another action is in flight.
+    #[must_use]
+    pub fn unless_unread_after(&self, read_sequence: Sequence) -> Self {
+        Self {
+            read_sequence: Some(read_sequence),
+            ..self.clone()
         }
     }
 
@@ -418,6 +432,7 @@ impl CellHandle {
         let message = ActorMessage::Execute {
             command,
             txn: self.txn.clone(),
+            read_sequence: self.read_sequence,
             trace: self.trace.clone(),
             answer,
         };

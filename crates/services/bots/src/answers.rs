@@ -182,6 +182,9 @@ impl Service {
 /// Returns the result of a call, or logs why there is none.
 fn logged<T>(account: &str, result: Result<Result<T, String>, Elapsed>) -> Option<T> {
     let result = result.unwrap_or_else(|_| Err("no answer in time".to_owned()));
-    let log = |error: &String| tracing::warn!(account, error, "a bot failed to answer");
-    result.inspect_err(log).ok()
+    result.inspect_err(|error| log_failure(account, error)).ok()
+}
+
+pub(crate) fn log_failure(account: &str, error: &str) {
+    tracing::warn!(account, error, "a bot failed to answer");
 }

@@ -1,6 +1,7 @@
 //! Takes a conversation from its bot: to the queue, into a ticket, or to its end.
 //!
 //! Every step is idempotent, so an ending that a failover interrupts is repeated from the start.
+//! So is a close that the engine refuses because the customer has just written.
 
 use std::time::Duration;
 
@@ -95,7 +96,10 @@ impl Service {
             }
         }
         let is_closing = matches!(session.stage(), Stage::ToClose | Stage::ToTicket);
-        let is_interrupted = is_closing && self.has_unread(&session).await?;
+        let (is_interrupted, read_sequence) = match is_closing {
+            true => self.read_rest(&session).await?,
+            false => (false, session.handled_sequence),
+        };
         if is_interrupted {
             self.keep_open(conversation, &mut session);
         }
@@ -106,7 +110,8 @@ impl Service {
         let name = if is_interrupted { "kept-open" } else { "last" };
         let reply = (!message.is_empty()).then_some((name, Action::Reply(message)));
         let act = |(name, action): (&str, Action), writes| {
-            self.act(cell, conversation, (name.to_owned(), action), writes)
+            let read = (conversation, read_sequence);
+            self.act(cell, read, (name.to_owned(), action), writes)
         };
         let writing = note.into_iter().chain(reply).map(|action| {
             let acting = act(action, Transaction::default());
@@ -142,8 +147,9 @@ impl Service {
         act(action, writes).await
     }
 
-    /// Returns true if the customer has written more than thanks since the last turn began.
-    async fn has_unread(&self, session: &Session) -> Result<bool, Refusal> {
+    /// Returns whether the customer has written more than thanks since the last turn began, and the
+    /// sequence number of the last item that was read.
+    async fn read_rest(&self, session: &Session) -> Result<(bool, u64), Refusal> {
         let request = GetTranscriptRequest {
             conversation_id: session.conversation_id.clone(),
             after_sequence: session.handled_sequence,
@@ -159,7 +165,11 @@ impl Service {
             message.author.unwrap_or_default().kind() == AuthorKind::Customer
                 && !(is_thanks && message.attachments.is_empty())
         };
-        Ok(page.has_more || page.items.into_iter().any(needs_answer))
+        let last = (page.items.last()).map_or(session.handled_sequence, |it| it.sequence);
+        Ok((
+            page.has_more || page.items.into_iter().any(needs_answer),
+            last,
+        ))
     }
 
     /// Turns an ending that would close the conversation into a handoff.

@@ -25,9 +25,10 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Channel;
 
 use crate::Service;
+use crate::answers::log_failure;
 use crate::model::{Answer, FIELDS_MAX, LABEL_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::settings::{NAME_BYTES_MAX, is_label};
-use crate::stored::{Session, Stage};
+use crate::stored::{Reason, Session, Stage};
 use crate::turn::Turn;
 use crate::v1::{Bot, BotKind};
 use crate::wire::{TakeTurnRequest, TakeTurnResponse};
@@ -100,23 +101,34 @@ fn from_json(body: &[u8]) -> Option<TakeTurnResponse> {
 pub(crate) fn problem(response: &TakeTurnResponse, session: &Session) -> Option<&'static str> {
     let (text, fields) = (&response.text, &response.fields);
     let may_be_silent = response.hand_off || session.stage() == Stage::Waiting;
-    let is_last = response.hand_off || response.resolved;
     let is_field = |(name, value): (&String, &String)| {
         is_label(name, NAME_BYTES_MAX) && value.len() <= VALUE_BYTES_MAX
     };
     let has_valid_choices = response.choices.len() <= CHOICES_MAX
         && (response.choices.iter()).all(|it| is_label(it, LABEL_BYTES_MAX));
-    let is_repeated = !is_last && !text.is_empty() && *text == session.last_answer;
     let checks = [
         (text.is_empty() && !may_be_silent, "has no text"),
         (text.len() > TEXT_BYTES_MAX, "has more than 4 KiB of text"),
-        (is_repeated, "repeats the previous one"),
         (response.hand_off && response.resolved, "has two endings"),
         (!has_valid_choices, "has invalid choices"),
         (fields.len() > FIELDS_MAX, "has too many fields"),
         (!fields.iter().all(is_field), "has an invalid field"),
     ];
     checks.into_iter().find(|it| it.0).map(|it| it.1)
+}
+
+/// Returns true if the bot continues the dialogue with its previous text.
+fn is_loop(response: &TakeTurnResponse, session: &Session) -> bool {
+    let is_last = response.hand_off || response.resolved;
+    !is_last && !response.text.is_empty() && response.text == session.last_answer
+}
+
+/// Describes a failed call without the bot's own message, which may quote the customer.
+fn describe(status: &tonic::Status) -> String {
+    match std::error::Error::source(status) {
+        Some(transport) => root_cause(transport),
+        None => format!("gRPC status {:?}", status.code()),
+    }
 }
 
 impl Service {
@@ -145,6 +157,14 @@ impl Service {
         response.text = unicode_text::trim(&response.text).to_owned();
         match problem(&response, session) {
             Some(problem) => Err(format!("the response {problem}")),
+            // A customer can provoke a loop, so it does not count against the circuit.
+            None if is_loop(&response, session) => {
+                log_failure(
+                    &conversation.account,
+                    "the response repeats the previous one",
+                );
+                Ok(Answer::Missing(Reason::BotFailed))
+            }
             None => Ok(Answer::External(response)),
         }
     }
@@ -194,7 +214,7 @@ impl Service {
     async fn connect(&self, guard: Guard, address: &str) -> std::io::Result<Channel> {
         let ca_file = self.context.config.borrow().webhooks.ca_file.clone();
         let service = ExternalService {
-            key: "webhooks",
+            ca_file_key: "webhooks.ca_file",
             address,
             ca_file: &ca_file,
             connect_timeout: CONNECT_TIMEOUT,
@@ -242,7 +262,7 @@ impl Service {
         client.ready().await.map_err(|error| root_cause(&error))?;
         let (path, codec) = (PathAndQuery::from_static(METHOD), Default::default());
         let response = client.unary::<_, _, tonic_prost::ProstCodec<_, _>>(call, path, codec);
-        let response = (response.await).map_err(|it| format!("gRPC status {:?}", it.code()))?;
+        let response = (response.await).map_err(|status| describe(&status))?;
         discard.0 = None;
         (self.clients.grpc.lock()).insert(account.clone(), (address, channel));
         Ok(response.into_inner())

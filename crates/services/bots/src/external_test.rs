@@ -1,27 +1,37 @@
 //! Tests for the two transports of external bots.
 
+use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::http::HeaderMap;
-use listener::{ListenerLimits, ListenerRole, Server, ServiceSet};
+use listener::{ApiTls, ListenerLimits, ListenerRole, Server, ServiceSet};
 use outbound::signing;
-use platform::{Env, Listener};
+use platform::{CreateMode, DiskQueue, Env, Listener, OpenFileOptions, WallClock as _};
 use serde_json::{Value, json};
 use service_kit::{CONTROL_GROUP, Transaction, testing};
+use tls::Authority;
 use tonic::service::Routes;
 
 use crate::Service;
 use crate::external::{METHOD, problem};
-use crate::stored::Session;
+use crate::metrics::Metrics;
+use crate::model::{Answer, Query};
+use crate::stored::{Reason, Session};
+use crate::turn::Turn;
 use crate::v1::{Bot, BotKind};
 use crate::wire::{TakeTurnRequest, TakeTurnResponse};
 
 const KEY: [u8; 32] = [7; 32];
+const CA_FILE: &str = "/etc/ca.pem";
+/// The allowed network and the CA file for a local bot without TLS.
+const LOCAL: (&str, &str) = ("127.0.0.1", "");
 
-async fn service(env: &Env, allowed: &str) -> Service {
+async fn service(env: &Env, (allowed, ca_file): (&str, &str)) -> Service {
     let mut config = config::Config::default();
     config.webhooks.allowed_networks = vec![allowed.to_owned()];
+    config.webhooks.ca_file = ca_file.to_owned();
     let (context, _) = testing::context(env.clone(), config);
     let secret = signing::format_secret(&KEY);
     let mut writes = Transaction::default();
@@ -31,6 +41,16 @@ async fn service(env: &Env, allowed: &str) -> Service {
         context,
         breakers: Default::default(),
         clients: Default::default(),
+        metrics: Metrics::new(&Default::default()),
+    }
+}
+
+fn bot(kind: BotKind, url: &str) -> Bot {
+    Bot {
+        kind: kind.into(),
+        url: url.to_owned(),
+        secret_name: "bot".to_owned(),
+        ..Bot::default()
     }
 }
 
@@ -39,18 +59,12 @@ async fn ask(
     (kind, url): (BotKind, &str),
     text: &str,
 ) -> Result<TakeTurnResponse, String> {
-    let bot = Bot {
-        kind: kind.into(),
-        url: url.to_owned(),
-        secret_name: "bot".to_owned(),
-        ..Bot::default()
-    };
     let request = TakeTurnRequest {
         turn_id: "c1-1-1".to_owned(),
         text: text.to_owned(),
         ..TakeTurnRequest::default()
     };
-    service.send(&bot, request).await
+    service.send(&bot(kind, url), request).await
 }
 
 fn serve(env: &Env, listener: Box<dyn Listener>, router: axum::Router) -> Server {
@@ -61,6 +75,94 @@ fn serve(env: &Env, listener: Box<dyn Listener>, router: axum::Router) -> Server
     });
     let limits = ListenerLimits::api(16, Duration::from_secs(60));
     Server::start(listener, role, limits, &env.random)
+}
+
+/// Returns a gRPC bot that echoes the customer's text, unless that is `fail`.
+fn grpc_bot(env: &Env) -> axum::Router {
+    let now_s = env.clock.now_ms() / 1_000;
+    let take_turn = tower::service_fn(move |call: tonic::Request<TakeTurnRequest>| async move {
+        signing::verify(&KEY, &call.metadata().clone().into_headers(), b"", now_s).unwrap();
+        match call.into_inner().text {
+            text if text == "fail" => Err(tonic::Status::internal("secret detail")),
+            text => Ok(tonic::Response::new(TakeTurnResponse {
+                text,
+                ..TakeTurnResponse::default()
+            })),
+        }
+    });
+    let bot = async move |request: axum::extract::Request| {
+        let mut server = tonic::server::Grpc::new(tonic_prost::ProstCodec::default());
+        server.unary(take_turn, request).await
+    };
+    axum::Router::new().route(METHOD, axum::routing::post(bot))
+}
+
+async fn write_ca_file(env: &Env, authority: &Authority) {
+    let options = OpenFileOptions {
+        create: CreateMode::New,
+        queue: DiskQueue::Bulk,
+    };
+    let path = Path::new(CA_FILE);
+    env.disk
+        .create_dir_all(path.parent().unwrap())
+        .await
+        .unwrap();
+    let file = env.disk.open(path, options).await.unwrap();
+    let pem = authority.certificate_pem().to_owned();
+    file.write_at(0, pem.into()).await.unwrap();
+}
+
+#[tokio::test]
+async fn bots_over_tls_need_the_configured_ca() {
+    // Certificates are checked against the system's time.
+    let now_ms = platform::real::SystemClock.now_ms();
+    let [authority, other] = ["bot", "other"].map(|it| Authority::generate(it, now_ms).unwrap());
+    let issued = authority.issue_server(&["127.0.0.1".to_owned()], now_ms, 1);
+    let (chain, key) = issued.unwrap();
+    let tls = ApiTls::new(chain.as_bytes(), key.as_bytes()).unwrap();
+    for (trusted, expected) in [
+        (Some(&authority), "Hi"),
+        (Some(&other), "UnknownIssuer"),
+        (None, "set webhooks.ca_file"),
+    ] {
+        let mut env = platform::memory::env(1);
+        env.network = Arc::new(platform::real::Tcp);
+        if let Some(trusted) = trusted {
+            write_ca_file(&env, trusted).await;
+        }
+        let port = env
+            .network
+            .listen(([127, 0, 0, 1], 0).into())
+            .await
+            .unwrap();
+        let url = format!("https://{}", port.local_addr().unwrap());
+        let webhook = axum::routing::post(async || r#"{"text": "Hi"}"#);
+        let _server = serve(&env, tls.wrap(port), grpc_bot(&env).route("/", webhook));
+        let service = service(&env, ("127.0.0.1", CA_FILE)).await;
+        for kind in [BotKind::Webhook, BotKind::Grpc] {
+            let found = ask(&service, (kind, &url), "Hi").await;
+            let found = found.map_or_else(|error| error, |response| response.text);
+            assert!(found.contains(expected), "{kind:?}: {found}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn loops_hand_off_without_opening_the_circuit() {
+    let env = platform::memory::env(1);
+    let port = env.network.listen(([127, 0, 0, 1], 7500).into()).await;
+    let _server = serve(&env, port.unwrap(), grpc_bot(&env));
+    let (service, mut turn) = (service(&env, LOCAL).await, Turn::default());
+    turn.bot = bot(BotKind::Grpc, "http://127.0.0.1:7500");
+    let session = Session {
+        last_answer: "Again".to_owned(),
+        ..Session::default()
+    };
+    let answer = |text: &str| service.answer(&turn, &session, Query::Question(text.to_owned()));
+    for _ in 0..5 {
+        assert_eq!(answer("Again").await, Answer::Missing(Reason::BotFailed));
+    }
+    assert!(matches!(answer("Hi").await, Answer::External(_)));
 }
 
 #[tokio::test]
@@ -82,7 +184,7 @@ async fn webhook_bot_receives_signed_json_and_garbage_is_an_error() {
         port,
         axum::Router::new().route("/bot", axum::routing::post(bot)),
     );
-    let (allowed, target) = (service(&env, "127.0.0.1").await, (BotKind::Webhook, &*url));
+    let (allowed, target) = (service(&env, LOCAL).await, (BotKind::Webhook, &*url));
     let valid = json!({"text": "Hi", "handOff": true, "later": 1}).to_string();
     let response = ask(&allowed, target, &valid).await.unwrap();
     assert_eq!((&*response.text, response.hand_off), ("Hi", true));
@@ -91,33 +193,17 @@ async fn webhook_bot_receives_signed_json_and_garbage_is_an_error() {
         let error = ask(&allowed, target, garbage).await.unwrap_err();
         assert!(error.starts_with("the response is"), "{error}");
     }
-    let refused = ask(&service(&env, "10.0.0.1").await, target, &valid).await;
+    let refused = ask(&service(&env, ("10.0.0.1", "")).await, target, &valid).await;
     assert!(refused.unwrap_err().contains("no public address"));
 }
 
 #[tokio::test(start_paused = true)]
 async fn grpc_bot_receives_a_signed_call() {
     let env = platform::memory::env(1);
-    let now_s = env.clock.now_ms() / 1_000;
-    let take_turn = tower::service_fn(move |call: tonic::Request<TakeTurnRequest>| async move {
-        signing::verify(&KEY, &call.metadata().clone().into_headers(), b"", now_s).unwrap();
-        match call.into_inner().text {
-            text if text == "fail" => Err(tonic::Status::internal("secret detail")),
-            text => Ok(tonic::Response::new(TakeTurnResponse {
-                text,
-                ..TakeTurnResponse::default()
-            })),
-        }
-    });
-    let bot = async move |request: axum::extract::Request| {
-        let mut server = tonic::server::Grpc::new(tonic_prost::ProstCodec::default());
-        server.unary(take_turn, request).await
-    };
     let port = env.network.listen(([127, 0, 0, 1], 7500).into()).await;
-    let router = axum::Router::new().route(METHOD, axum::routing::post(bot));
-    let _server = serve(&env, port.unwrap(), router);
+    let _server = serve(&env, port.unwrap(), grpc_bot(&env));
     let (service, target) = (
-        service(&env, "127.0.0.1").await,
+        service(&env, LOCAL).await,
         (BotKind::Grpc, "http://127.0.0.1:7500"),
     );
     assert_eq!(ask(&service, target, "Hi").await.unwrap().text, "Hi");
@@ -127,14 +213,10 @@ async fn grpc_bot_receives_a_signed_call() {
 }
 
 #[test]
-fn empty_repeated_and_contradictory_responses_are_invalid() {
-    let session = Session {
-        last_answer: "Again".to_owned(),
-        ..Session::default()
-    };
-    let changes: [fn(&mut TakeTurnResponse); 5] = [
+fn empty_and_contradictory_responses_are_invalid() {
+    let session = Session::default();
+    let changes: [fn(&mut TakeTurnResponse); 4] = [
         |it| it.text.clear(),
-        |it| it.text = "Again".to_owned(),
         |it| it.choices = vec!["two\nlines".to_owned()],
         |it| it.fields = [(String::new(), "nameless".to_owned())].into(),
         |it| (it.hand_off, it.resolved) = (true, true),

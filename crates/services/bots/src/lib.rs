@@ -22,6 +22,7 @@ mod external_test;
 mod handlers;
 mod intent;
 mod llm;
+mod metrics;
 mod model;
 #[cfg(test)]
 mod model_test;
@@ -38,6 +39,7 @@ use requests::methods::Handlers;
 use service_kit::{PersonalData, Registry, ServiceContext};
 
 use external_api::v1 as wire;
+pub use metrics::METRICS;
 use store::v1 as stored;
 
 /// The service's public API.
@@ -65,6 +67,7 @@ struct Service {
     context: ServiceContext,
     breakers: answers::Breakers,
     clients: external::Clients,
+    metrics: metrics::Metrics,
 }
 
 impl Service {
@@ -79,6 +82,7 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
         context: context.clone(),
         breakers: answers::Breakers::default(),
         clients: external::Clients::default(),
+        metrics: metrics::Metrics::new(&registry.metrics),
     });
     let personal_data: Arc<dyn PersonalData> = service.clone();
     (context.links.personal_data.lock()).push(Arc::downgrade(&personal_data));

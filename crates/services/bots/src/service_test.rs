@@ -43,8 +43,12 @@ queue = "night"
 struct Conversation {
     summary: api::ConversationSummary,
     items: Vec<api::CustomerTranscriptItem>,
+    /// The sequence number of the customer's last message.
+    customer_sequence: u64,
     replies: Vec<String>,
     notes: Vec<String>,
+    /// A message from the customer that arrives just before the bot's close.
+    last_moment: Option<&'static str>,
 }
 
 impl Conversation {
@@ -63,6 +67,9 @@ impl Conversation {
             content: Some(api::customer_transcript_item::Content::Message(message)),
             ..Default::default()
         });
+        if kind == author::Kind::Customer {
+            self.customer_sequence = self.items.len() as u64;
+        }
     }
 }
 
@@ -88,6 +95,15 @@ impl World {
         let id = &request.conversation_id;
         if self.with(id, |it| it.summary.owner_epoch) != request.owner_epoch {
             return Err(refusal(ErrorReason::StaleOwnerEpoch, "stale"));
+        }
+        let is_overtaken = |it: &mut Conversation| {
+            if let Some(text) = it.last_moment.take() {
+                it.push(author::Kind::Customer, text, 0);
+            }
+            it.customer_sequence > request.read_sequence
+        };
+        if matches!(request.action, Some(Action::Close(_))) && self.with(id, is_overtaken) {
+            return Err(refusal(ErrorReason::Conflict, "overtaken"));
         }
         if !call.attached_txn.is_empty() {
             let txn = codec::records::decode_txn(&call.attached_txn).unwrap();
@@ -194,6 +210,14 @@ impl Tickets for World {
         self.tickets.lock().push(ticket.clone());
         Ok("T-7".to_owned())
     }
+
+    async fn get(&self, _: &str) -> Result<Option<service_kit::TicketSummary>, Refusal> {
+        unreachable!("bots only create tickets")
+    }
+
+    async fn comment(&self, _: &str, _: &str, _: &str) -> Result<(), Refusal> {
+        unreachable!("bots only create tickets")
+    }
 }
 
 struct Fixture {
@@ -201,6 +225,7 @@ struct Fixture {
     world: Arc<World>,
     clock: Arc<ManualClock>,
     methods: MethodTable,
+    metrics: telemetry::metrics::Registry,
     _running: (Arc<dyn Dispatcher>, Arc<Runner>),
 }
 
@@ -240,6 +265,7 @@ impl Fixture {
             world,
             clock,
             methods: registry.methods,
+            metrics: registry.metrics,
             _running: (engine, runner),
         };
         fixture.set(bot, 0).await.unwrap();
@@ -312,6 +338,16 @@ impl Fixture {
         self.settled(id).await
     }
 
+    /// Returns the number of turns of each outcome, in alphabetical order.
+    fn turns(&self) -> Vec<String> {
+        let family = self.metrics.gather().remove(0);
+        let counts = family.get_metric().iter().map(|it| {
+            let outcome = it.get_label()[0].value();
+            format!("{outcome} {}", it.get_counter().get_value())
+        });
+        counts.collect()
+    }
+
     async fn has_records(&self, id: &str) -> bool {
         let store = &self.context.store;
         store.get::<Session>(1, id).await.unwrap().is_some()
@@ -374,6 +410,7 @@ async fn failing_bots_lead_to_the_queue_and_only_slow_ones_open_the_circuit() {
         assert!(!it.has_records(&id).await);
     }
     assert_eq!(it.world.prompts.lock().len(), 7);
+    assert_eq!(it.turns(), ["failed 7", "replied 1"]);
     tokio::time::sleep_until(began + Duration::from_secs(65)).await;
     assert!(it.say(&it.open(), "bags: Back.").await.replies[0].starts_with("Back."));
 }
@@ -498,5 +535,19 @@ async fn message_during_the_last_turn_is_handed_off_unless_it_is_thanks() {
         writes.put(&session);
         store.commit(1, writes).await.unwrap();
         assert_eq!(it.say(&id, text).await.summary.state(), expected, "{text}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn message_just_before_the_close_is_handed_off_unless_it_is_thanks() {
+    let it = Fixture::new(enabled(v1::BotKind::BuiltIn)).await;
+    for (text, expected) in [("Thanks!", Closed), ("And my visa?", Queued)] {
+        let id = it.open();
+        it.say(&id, "bags").await;
+        it.world.with(&id, |it| it.last_moment = Some(text));
+        it.say(&id, "Yes").await;
+        // The refused close is retried after a delay.
+        it.clock.advance_ms(1_000);
+        assert_eq!(it.settled(&id).await.summary.state(), expected, "{text}");
     }
 }

@@ -38,6 +38,7 @@ const HISTORY_ITEMS: u64 = 20;
 const PAGE_SIZE: u32 = 200;
 
 /// What a turn knows.
+#[cfg_attr(test, derive(Default))]
 pub(crate) struct Turn {
     pub(crate) conversation: ConversationSummary,
     pub(crate) bot: Bot,
@@ -254,24 +255,28 @@ impl Service {
             let mut writes = Transaction::default();
             writes.create_or_update(stored, dialogue.session);
             let action = (turn.sequence.to_string(), Action::Reply(reply));
-            match self.act(cell, &turn.conversation, action, writes).await {
+            let read = (&turn.conversation, turn.sequence);
+            match self.act(cell, read, action, writes).await {
                 // The conversation or the store is full.
                 Err(refused) if is_permanent(&refused) => dialogue.leave(Reason::BotFailed),
-                sent => return sent,
+                sent => return sent.map(|()| self.metrics.count_reply()),
             };
         }
         let mut writes = Transaction::default();
         writes.create_or_update(stored, session).use_reserve();
         let committed = self.context.store.commit(cell, writes).await?;
         let changed = || refusal(ErrorReason::Conflict, "the bot's session has changed");
-        committed.map(drop).ok_or_else(changed)
+        committed.ok_or_else(changed)?;
+        self.metrics.count_without_reply(session);
+        Ok(())
     }
 
-    /// Commits an action together with `writes`. Its name makes it idempotent.
+    /// Commits an action together with `writes`. Its name makes it idempotent. A close is refused if
+    /// the customer has written after the item `read_sequence`.
     pub(crate) async fn act(
         &self,
         cell: u32,
-        conversation: &ConversationSummary,
+        (conversation, read_sequence): (&ConversationSummary, u64),
         (name, action): (String, Action),
         writes: Transaction,
     ) -> Result<(), Refusal> {
@@ -280,6 +285,7 @@ impl Service {
             request_id: format!("bot-{name}"),
             owner_epoch: conversation.owner_epoch,
             action: Some(action),
+            read_sequence,
         };
         let attached = match writes.is_empty() {
             true => Vec::new(),

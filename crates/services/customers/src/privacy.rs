@@ -2,6 +2,9 @@
 //!
 //! Erasure goes from the leaves to the root: the other services need the conversations' IDs, which
 //! the tombstones hide, and a repeat needs the profile. So it can be repeated after any step.
+//!
+//! Until the tombstones are written, a service can still read a conversation and store something
+//! about it, such as a translation. The services therefore erase once more after that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -137,6 +140,13 @@ impl Service {
         Ok(json!(records).to_string())
     }
 
+    async fn erase_in_services(&self, subject: &DataSubject) -> Result<(), Refusal> {
+        for service in self.personal_data() {
+            service.erase(subject).await?;
+        }
+        Ok(())
+    }
+
     async fn erase_identity(&self, identity: Address) -> Result<(), Refusal> {
         let mut latest_ms = self.now_ms();
         for open in self.list_open(&identity).await? {
@@ -159,9 +169,7 @@ impl Service {
         }
         let mut cells = BTreeSet::from_iter(self.cells(&identity)?);
         let (subject, opened_ms) = self.subject(identity).await?;
-        for service in self.personal_data() {
-            service.erase(&subject).await?;
-        }
+        self.erase_in_services(&subject).await?;
         for id in &subject.conversation_ids {
             cells.insert(validate::conversation(id)?.cell.0);
         }
@@ -178,7 +186,7 @@ impl Service {
             writes.create_or_update(before.as_ref(), &tombstone);
             self.commit(cell, writes).await?;
         }
-        Ok(())
+        self.erase_in_services(&subject).await
     }
 
     /// Empties the record of a merged profile. For a repeat, its ID still resolves for a while.

@@ -5,7 +5,7 @@ use proto_api::v1::{ErrorReason, Refusal};
 use service_kit::{Address, CustomerProfile, Customers, Stored};
 
 use crate::Service;
-use crate::directory::{busy, within_lease};
+use crate::directory::{busy, pointer_to, within_lease};
 use crate::model::{IDENTITIES_MAX, address, cell_of, check_count, not_allowed, profile_id};
 use crate::stored::{Details, Profile};
 
@@ -148,6 +148,8 @@ impl Customers for Service {
         Ok(Some(CustomerProfile {
             id: profile.id.clone(),
             language: profile.details().language,
+            level: pointer_to(&profile, identity).unwrap_or_default().level,
+            identities: profile.members.iter().map(|it| it.identity()).collect(),
             verified: proven.map(|member| member.identity()).collect(),
         }))
     }

@@ -589,6 +589,46 @@ async fn erasure_can_be_repeated_after_a_cell_failed() {
     assert_eq!(listed.customers, []);
 }
 
+/// A service that stores its data again for as long as the customer has no tombstone.
+struct Translator {
+    context: ServiceContext,
+    has_data: Mutex<bool>,
+}
+
+#[async_trait::async_trait]
+impl PersonalData for Translator {
+    async fn export(
+        &self,
+        _: &DataSubject,
+    ) -> Result<Vec<(&'static str, serde_json::Value)>, Refusal> {
+        Ok(Vec::new())
+    }
+    async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
+        let id = hash_of(&subject.identity);
+        let tombstone = self.context.store.get::<Erasure>(1, &id).await?;
+        *self.has_data.lock() = tombstone.is_none();
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn data_that_is_stored_during_an_erasure_is_erased() {
+    let it = Fixture::new();
+    let translator = Arc::new(Translator {
+        context: it.context.clone(),
+        has_data: Mutex::new(true),
+    });
+    let data = Arc::downgrade(&(translator.clone() as Arc<dyn PersonalData>));
+    it.context.links.personal_data.lock().push(data);
+    let erase = EraseCustomerRequest {
+        request_id: it.id(),
+        customer_id: it.id_of("c1-3").await,
+        reason: "request 8".to_owned(),
+    };
+    it.call(erase).await.unwrap();
+    assert!(!*translator.has_data.lock());
+}
+
 #[tokio::test]
 #[allow(clippy::disallowed_types, reason = "the HTTP client uses real sockets")]
 async fn crm_call_is_signed_and_has_a_deadline() {

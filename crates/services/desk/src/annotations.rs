@@ -7,7 +7,7 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, refusal};
 use requests::methods::Handlers;
 use requests::validate;
-use service_kit::{Entity, Event, Stored, Transaction, principal};
+use service_kit::{ConversationTags, Entity, Event, Store, Stored, Transaction, principal};
 
 use crate::access::locate;
 use crate::stored::{Annotations, LateNote};
@@ -32,6 +32,18 @@ impl Entity for Annotations {
 
     fn expires_at_ms(&self) -> u64 {
         self.expires_wall_ms
+    }
+}
+
+/// Gives other services the tags of conversations.
+pub(crate) struct Tags(pub(crate) Store);
+
+#[async_trait::async_trait]
+impl ConversationTags for Tags {
+    async fn get(&self, conversation_id: &str) -> Result<Vec<String>, Refusal> {
+        let (cell, id) = locate(conversation_id)?;
+        let found = self.0.get::<Annotations>(cell, &id).await?;
+        Ok(found.map(|found| found.value.tags).unwrap_or_default())
     }
 }
 

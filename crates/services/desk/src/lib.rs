@@ -25,7 +25,9 @@ use std::time::Duration;
 
 use proto_api::v1::Refusal;
 use requests::methods::Handlers;
-use service_kit::{PersonalData, Registry, ServiceContext, Snapshot, StaffDirectory};
+use service_kit::{
+    ConversationTags, PersonalData, Registry, ServiceContext, Snapshot, StaffDirectory,
+};
 
 /// The service's public API.
 #[allow(missing_docs, clippy::all, reason = "generated code")]
@@ -49,6 +51,8 @@ struct Desk {
     directory: directory::Cache,
     /// Keeps the weak reference in `links.personal_data` alive.
     _personal_data: Arc<dyn PersonalData>,
+    /// Keeps the weak reference in `links.conversation_tags` alive.
+    _tags: Arc<dyn ConversationTags>,
 }
 
 /// Adds the service to a node.
@@ -64,7 +68,10 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
         Arc::new(personal_data::DeskData(context.store.clone()));
     let link = Arc::downgrade(&personal_data);
     context.links.personal_data.lock().push(link);
+    let tags: Arc<dyn ConversationTags> = Arc::new(annotations::Tags(context.store.clone()));
+    context.links.conversation_tags.set(&tags);
     let desk = Desk {
+        _tags: tags,
         _personal_data: personal_data,
         context: context.clone(),
         staff,

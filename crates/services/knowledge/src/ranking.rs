@@ -157,6 +157,8 @@ pub(crate) struct Evidence {
     pub(crate) nearest: f32,
     /// The weighted share of the question's significant words that the article contains.
     pub(crate) coverage: f32,
+    /// The weighted share of the nearest phrase's significant words that the question lacks.
+    pub(crate) omitted: f32,
 }
 
 impl Evidence {
@@ -165,9 +167,14 @@ impl Evidence {
     }
 
     /// Estimates the probability of being the answer, given the best score of any other article.
+    ///
+    /// A near miss replaces words of a sample question with words that the article lacks, as "change
+    /// my name" does in "change my flight". A paraphrase that only adds or only omits words does not.
     pub(crate) fn confidence(&self, rival_score: f32) -> f32 {
         let (score, margin) = (self.score(), self.score() - rival_score);
-        logistic(-5.0 + 5.0 * margin + 5.6 * score - 3.2 * self.nearest + 1.4 * self.coverage)
+        let replaced = (1.0 - self.coverage) * self.omitted;
+        let wording = 1.4 * self.coverage - 3.2 * self.nearest - 5.0 * replaced;
+        logistic(-4.9 + 5.0 * margin + 5.6 * score + wording)
     }
 }
 
@@ -245,10 +252,13 @@ impl Weights {
         let mut neighbors = Vec::new();
         self.with_phrase(&mut table, &features(&words), |table| {
             for (candidate, (it, found)) in candidates.iter().zip(&mut evidence).enumerate() {
-                let mut cosines = 0.0;
+                let (mut cosines, mut nearest): (f32, &[u32]) = (0.0, &[]);
                 for (features, &length) in it.profile.phrases.iter().zip(&it.lengths.phrases) {
                     let cosine = sum_at(table, features) / length;
-                    (cosines, found.nearest) = (cosines + cosine, found.nearest.max(cosine));
+                    cosines += cosine;
+                    if cosine > found.nearest {
+                        (found.nearest, nearest) = (cosine, &**features);
+                    }
                     neighbors.extend((cosine > 0.0).then_some(Neighbor {
                         candidate,
                         features,
@@ -259,6 +269,7 @@ impl Weights {
                 found.similarity =
                     CENTROID_WEIGHT * cosines / it.lengths.centroid + BM25_WEIGHT * it.bm25;
                 found.coverage = coverage(&significant, &it.profile.terms);
+                found.omitted = self.omitted(nearest, table);
             }
         });
         if neighbors.len() > NEIGHBORS {
@@ -269,6 +280,23 @@ impl Weights {
             evidence[neighbor.candidate].regression += share;
         }
         evidence
+    }
+
+    /// Returns the weighted share of a phrase's significant words that are zero in `question`, which
+    /// is a table of [`Self::with_phrase`].
+    fn omitted(&self, phrase: &[u32], question: &[f32]) -> f32 {
+        let (mut omitted, mut total) = (0.0, f32::EPSILON);
+        for &word in phrase
+            .iter()
+            .filter(|it| **it / BUCKETS == Kind::Word as u32)
+        {
+            let weight = self.0[word as usize];
+            total += weight;
+            if question[word as usize] <= 0.0 {
+                omitted += weight;
+            }
+        }
+        omitted / total
     }
 
     /// Returns each neighbor's share in the prediction for the question.

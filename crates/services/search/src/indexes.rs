@@ -228,8 +228,7 @@ impl Indexes {
 }
 
 fn count(records: &Records, source: &dyn SearchSource) -> u64 {
-    let kinds = source.kinds().iter();
-    kinds.map(|kind| records.usage_of(kind).records).sum()
+    records.usage_of(source.kind()).records
 }
 
 /// Updates an index until it is damaged, or until the node no longer has the replica.

@@ -137,7 +137,7 @@ impl View {
         let (mut hits, mut seen) = (Vec::new(), BTreeSet::new());
         let parts = std::iter::once(&self.current).chain(&self.archive);
         for (index, archived) in parts.zip([false, true]) {
-            let mut limit = 2 * wanted;
+            let mut limit = wanted;
             while hits.len() < wanted && limit <= DOCUMENTS_MAX {
                 let found = index.search(&Query {
                     text: &query.text,

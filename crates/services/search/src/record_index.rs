@@ -11,7 +11,7 @@ use fulltext::{Document, Index, Writer};
 use parking_lot::Mutex;
 use platform::Compute;
 use records::{Key, Query, Record, Records};
-use service_kit::SearchSource;
+use service_kit::{SearchSource, Snapshot};
 use tokio_util::sync::CancellationToken;
 
 use crate::indexes::{Failure, Indexer, blocking};
@@ -24,7 +24,7 @@ struct State {
     stop: CancellationToken,
     open: Option<(Index, Writer)>,
     /// The snapshot that the index reflects.
-    indexed: Records,
+    indexed: Snapshot,
 }
 
 impl RecordIndex {
@@ -33,7 +33,7 @@ impl RecordIndex {
             source,
             stop,
             open: None,
-            indexed: Records::default(),
+            indexed: Snapshot::default(),
         })))
     }
 }
@@ -50,44 +50,42 @@ impl Indexer for RecordIndex {
         _is_searched: bool,
     ) -> Result<Option<View>, Failure> {
         let state = self.0.clone();
-        blocking(pool, move || state.lock().update(records).map(Some)).await
+        blocking(pool, move || {
+            state.lock().update(Snapshot(records)).map(Some)
+        })
+        .await
     }
 
     fn discard(self) {}
 }
 
 impl State {
-    fn update(&mut self, records: Records) -> Result<View, Failure> {
+    fn update(&mut self, records: Snapshot) -> Result<View, Failure> {
         let (index, writer) = match &mut self.open {
             Some(open) => open,
             closed => closed.insert(in_memory()?),
         };
         let (source, mut is_changed) = (&self.source, false);
-        for kind in source.kinds() {
-            for key in changed_keys(&self.indexed, &records, kind) {
-                if self.stop.is_cancelled() {
-                    return Err(Failure::Unavailable);
-                }
-                let document = |records: &Records| source.document(records.get(&key)?);
-                let (old, new) = (document(&self.indexed), document(&records));
-                if old == new {
-                    continue;
-                }
-                is_changed = true;
-                // Several records can have the same result ID, so a term identifies the record.
-                let own_term = format!("\0{kind}\0{}", key.id());
-                if old.is_some() {
-                    writer.delete_matching(&own_term);
-                }
-                if let Some(mut new) = new {
-                    new.filters.push(own_term);
-                    writer.add(&Document {
-                        id: &new.result_id,
-                        title: &new.title,
-                        text: &new.text,
-                        filters: &new.filters,
-                    })?;
-                }
+        for key in changed_keys(&self.indexed.0, &records.0, source.kind()) {
+            if self.stop.is_cancelled() {
+                return Err(Failure::Unavailable);
+            }
+            let document = |records: &Snapshot| source.document(records, records.0.get(&key)?);
+            let (old, new) = (document(&self.indexed), document(&records));
+            if old == new {
+                continue;
+            }
+            is_changed = true;
+            if old.is_some() {
+                writer.delete(key.id());
+            }
+            if let Some(new) = new {
+                writer.add(&Document {
+                    id: key.id(),
+                    title: &new.title,
+                    text: &new.text,
+                    filters: &new.filters,
+                })?;
             }
         }
         if is_changed {

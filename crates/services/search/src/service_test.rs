@@ -103,7 +103,7 @@ impl IndexFactory for DiskIndexes {
     }
 }
 
-/// Indexes a record whose ID is `RESULT/N` under `RESULT`.
+/// Indexes the value of each `note` record.
 #[derive(Default)]
 struct Notes {
     panics: AtomicBool,
@@ -114,14 +114,13 @@ impl SearchSource for Notes {
         "notes"
     }
 
-    fn kinds(&self) -> &'static [&'static str] {
-        &["note"]
+    fn kind(&self) -> &'static str {
+        "note"
     }
 
-    fn document(&self, record: &Record) -> Option<SearchDocument> {
+    fn document(&self, _: &service_kit::Snapshot, record: &Record) -> Option<SearchDocument> {
         assert!(!self.panics.swap(false, Relaxed), "injected");
         Some(SearchDocument {
-            result_id: record.key.id().split_once('/')?.0.to_owned(),
             text: String::from_utf8(record.value.to_vec()).ok()?,
             ..SearchDocument::default()
         })
@@ -242,35 +241,38 @@ fn staff(role: Role, agent: &str) -> Principal {
 async fn record_index_starts_on_demand_and_follows_changes() {
     let it = Fixture::new();
     assert_eq!(it.notes("refund", 9).await.unwrap(), "");
-    let ids = Vec::from_iter((0..9).map(|n| format!("a/{n}")));
-    let mut puts = Vec::from_iter(ids.iter().map(|id| (id.as_str(), &b"refund"[..])));
-    puts.extend([("b/1", &b"refunds are slow"[..]), ("c/1", b"bag")]);
+    let puts = [
+        ("a", &b"refund"[..]),
+        ("b", b"refunds are slow"),
+        ("c", b"bag"),
+    ];
     it.write("note", &puts, &[]).await;
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert_eq!(it.pools.0.load(Relaxed), 0);
     assert_eq!(it.notes("refund", 2).await.unwrap(), "ab");
+    assert_eq!(it.notes("refund", 1).await.unwrap(), "a");
 
-    it.write("note", &[("c/1", b"refund")], &["a/0", "b/1"])
+    it.write("note", &[("c", b"refund"), ("d", b"refund")], &["b"])
         .await;
-    assert_eq!(it.notes("refund", 9).await.unwrap(), "ac");
+    assert_eq!(it.notes("refund", 9).await.unwrap(), "acd");
     assert_eq!(it.notes("bag", 9).await.unwrap(), "");
 
     // The store forgets these changes before the index sees them.
-    it.write("note", &[("a/1", b"bag"), ("b/2", b"bag")], &["c/1"])
+    it.write("note", &[("a", b"bag"), ("b", b"bag")], &["c"])
         .await;
     let ids = Vec::from_iter((0..1_400).map(|n| n.to_string()));
     let others = Vec::from_iter(ids.iter().map(|id| (id.as_str(), &b""[..])));
     for _ in 0..3 {
         it.write("other", &others, &[]).await;
     }
-    assert_eq!(it.notes("refund", 9).await.unwrap(), "a");
+    assert_eq!(it.notes("refund", 9).await.unwrap(), "d");
     assert_eq!(it.notes("bag", 9).await.unwrap(), "ab");
 }
 
 #[tokio::test(start_paused = true)]
 async fn record_index_is_built_again_after_a_panic() {
     let it = Fixture::new();
-    it.write("note", &[("a/1", b"bag")], &[]).await;
+    it.write("note", &[("a", b"bag")], &[]).await;
     it.notes.panics.store(true, Relaxed);
     assert!(it.notes("bag", 9).await.unwrap_err().retry_after_ms > 0);
     assert_eq!(it.notes("bag", 9).await.unwrap(), "a");

@@ -41,10 +41,10 @@ pub use directory::{ClusterNode, ClusterView, StaffDirectory, StaffUser, agent_p
 pub use entity::{Entity, Page, Snapshot, Stored};
 pub use links::{
     Address, ArticleMatch, ArticleQuery, ChannelInfo, Channels, ChatMessage, ChatReply,
-    ChatRequest, ChatRole, Crm, CrmOrder, CustomerProfile, Customers, DataSubject, Embeddings,
-    Files, Incidents, KeptFiles, Knowledge, Link, Links, Models, NewTicket, PersonalData, Search,
-    SearchDocument, SearchHit, SearchQuery, SearchSource, StoredFile, StoredFiles, TicketOrigin,
-    Tickets, VisitorTokens,
+    ChatRequest, ChatRole, ConversationTags, Crm, CrmOrder, CustomerProfile, Customers,
+    DataSubject, Embeddings, Files, Incidents, KeptFiles, Knowledge, Link, Links, Models,
+    NewTicket, PersonalData, Search, SearchDocument, SearchHit, SearchQuery, SearchSource,
+    StoredFile, StoredFiles, TicketOrigin, TicketSummary, Tickets, VisitorTokens,
 };
 pub use pause::OutboundPause;
 pub use peers::{PEER_PAYLOAD_BYTES_MAX, PeerHandler, PeerHandlers, Peers};

@@ -14,7 +14,7 @@ mod tickets;
 pub use knowledge::{ArticleMatch, ArticleQuery, Knowledge};
 pub use models::{ChatMessage, ChatReply, ChatRequest, ChatRole, Embeddings, Models};
 pub use search::{Search, SearchDocument, SearchHit, SearchQuery, SearchSource};
-pub use tickets::{NewTicket, TicketOrigin, Tickets};
+pub use tickets::{NewTicket, TicketOrigin, TicketSummary, Tickets};
 
 /// The services that other services can use. Cheap to clone.
 #[derive(Clone, Default)]
@@ -27,6 +27,8 @@ pub struct Links {
     pub channels: Link<dyn Channels>,
     /// Provided by `customers`.
     pub customers: Link<dyn Customers>,
+    /// Provided by `desk`.
+    pub conversation_tags: Link<dyn ConversationTags>,
     /// Provided by `incidents`.
     pub incidents: Link<dyn Incidents>,
     /// Provided by `auth`.
@@ -210,6 +212,10 @@ pub struct CustomerProfile {
     pub id: String,
     /// The customer's language tag. May be empty.
     pub language: String,
+    /// The membership level. May be empty.
+    pub level: String,
+    /// Every identity in the profile, including those that staff have merged without proof.
+    pub identities: Vec<Address>,
     /// The other identities that are proven to be the same person as the one that was looked up.
     pub verified: Vec<Address>,
 }
@@ -228,6 +234,13 @@ pub trait Customers: Send + Sync {
     async fn link(&self, _identities: &[Address]) -> Result<(), Refusal> {
         Err(requests::errors::internal("identities cannot be linked"))
     }
+}
+
+/// Reads the tags that staff have put on conversations.
+#[async_trait::async_trait]
+pub trait ConversationTags: Send + Sync {
+    /// Returns a conversation's tags in lowercase, without an access check.
+    async fn get(&self, conversation_id: &str) -> Result<Vec<String>, Refusal>;
 }
 
 /// An order as the company's CRM describes it. All values are text.

@@ -6,13 +6,13 @@
 //! | `answers`, `link` | The customer's RPCs, and the signed links of invitations. |
 //! | `tasks`, `texts` | The worker and the timers: invitations, thanks and follow-ups. |
 //! | `reports`, `settings` | The staff's RPCs. |
-//! | `tickets` | The part of the ticket API that this service calls. |
 //! | `personal_data` | Export and erasure. |
 //!
 //! A conversation's survey has no record until it has an invitation or an answer.
 //!
 //! Invariant: an overall score goes to the engine before it is stored here, and every rating that
-//! the engine accepts is copied here. The wallboard and the surveys therefore never disagree.
+//! the engine accepts is copied here. Storing it emits `survey.scored`, so a consumer of that event
+//! counts every overall score exactly once, however and whenever it was given.
 
 mod answers;
 mod link;
@@ -24,7 +24,6 @@ mod service_test;
 mod settings;
 mod tasks;
 mod texts;
-mod tickets;
 
 use std::sync::Arc;
 

@@ -142,7 +142,7 @@ impl Survey {
         }
     }
 
-    /// Adds the event and the tasks for the answers that `before` lacks, and completes the record.
+    /// Adds the events and the tasks for the answers that `before` lacks, and completes the record.
     pub(crate) fn conclude(
         &mut self,
         before: &Self,
@@ -162,11 +162,14 @@ impl Survey {
         if has_new_score && self.score >= GOOD_SCORE_MIN && settings.invitations {
             writes.put(&Delivery::from(Task::new(&self.id, Step::Thank, now_ms)));
         }
-        writes.event(self.event());
+        if has_new_score {
+            writes.event(self.event("survey.scored"));
+        }
+        writes.event(self.event("survey.answered"));
     }
 
-    /// Returns the event for the feed, which contains neither the comment nor the customer's ID.
-    fn event(&self) -> Event {
+    /// Returns an event for the feed, which contains neither the comment nor the customer's ID.
+    fn event(&self, kind: &str) -> Event {
         let about = match is_ticket(&self.id) {
             true => "ticket",
             false => "conversation",
@@ -176,6 +179,7 @@ impl Survey {
             ("about", about),
             ("queue", &self.queue),
             ("account", &self.account),
+            ("site", &self.site),
             ("agent", &self.agent),
             ("commented", commented),
         ];
@@ -185,7 +189,7 @@ impl Survey {
         let data = (facts.map(|(name, value)| (name.to_owned(), value.to_owned())))
             .chain(scores.map(|(name, score)| (name.to_owned(), score.to_string())));
         Event {
-            kind: "survey.answered".to_owned(),
+            kind: kind.to_owned(),
             subject: self.id.clone(),
             principal: "customer".to_owned(),
             data: data.collect(),

@@ -17,14 +17,14 @@ use requests::methods::{Dispatch, Handlers, MethodTable};
 use service_kit::testing::{self, FixedCluster, FixedStaff, MemoryStore};
 use service_kit::{
     Address, ChannelInfo, Channels, DataSubject, Dispatcher, Event, NewTicket, Registry, Runner,
-    ServiceContext, Tickets, Transaction,
+    ServiceContext, TicketSummary, Tickets, Transaction,
 };
 
+use crate::DAY_MS;
 use crate::model::OPEN_MS;
 use crate::stored::Survey;
 use crate::tasks::INVITATION_DELAY_MS;
 use crate::v1::{self, CustomerSurvey, SurveyAnswers};
-use crate::{DAY_MS, tickets};
 
 const ACCOUNT: &str = "web-de";
 const TICKET: &str = "T1-40";
@@ -70,19 +70,6 @@ fn engine(handlers: &mut Handlers<Arc<World>>) {
     });
     handlers
         .add::<api::RateRequest>(|world, request, _| Box::pin(ready(world.0.lock().rate(request))));
-    handlers.add::<tickets::GetTicketRequest>(|_, _, _| {
-        let ticket = Some(tickets::Ticket {
-            account: ACCOUNT.to_owned(),
-            customer: "ann".to_owned(),
-            ..Default::default()
-        });
-        Box::pin(ready(Ok(tickets::TicketResponse { ticket })))
-    });
-    handlers.add::<tickets::UpdateTicketRequest>(|world, request, _| {
-        let comment = request.comment.clone().unwrap();
-        world.0.lock().comments.push(comment.text);
-        Box::pin(ready(Ok(Default::default())))
-    });
 }
 
 #[async_trait::async_trait]
@@ -94,6 +81,19 @@ impl Tickets for World {
         }
         state.tickets.push(ticket.clone());
         Ok("T1-99".to_owned())
+    }
+
+    async fn get(&self, _: &str) -> Result<Option<TicketSummary>, Refusal> {
+        let (account, customer) = (ACCOUNT.to_owned(), "ann".to_owned());
+        Ok(Some(TicketSummary {
+            customer: Address { account, customer },
+            ..TicketSummary::default()
+        }))
+    }
+
+    async fn comment(&self, _: &str, _: &str, text: &str) -> Result<(), Refusal> {
+        self.0.lock().comments.push(text.to_owned());
+        Ok(())
     }
 }
 
@@ -212,6 +212,9 @@ impl Fixture {
             account: ACCOUNT.to_owned(),
             customer: "ann".to_owned(),
             language: "de".to_owned(),
+            queue: "help".to_owned(),
+            site: "fra".to_owned(),
+            agent: "mia".to_owned(),
             ended_wall_ms: self.clock.now_ms(),
             ..Default::default()
         };
@@ -242,6 +245,18 @@ impl Fixture {
         self.call(root, request).await.map(drop)
     }
 
+    /// Returns the subject and the data of each `survey.scored` event.
+    fn scored(&self) -> Vec<String> {
+        let records = self.memory.groups[1].records();
+        let events = records.events_after(0).map(|entry| &entry.event);
+        let line = |event: &Event| {
+            let data = Vec::from_iter(event.data.iter().map(|it| format!("{}={}", it.0, it.1)));
+            format!("{} {}", event.subject, data.join(" "))
+        };
+        let scored = events.filter(|event| event.kind == "survey.scored");
+        scored.map(line).collect()
+    }
+
     async fn list(&self, caller: Principal, request: v1::ListSurveysRequest) -> (String, String) {
         let page = self.call(Some(caller), request).await.unwrap();
         let ids = Vec::from_iter(page.surveys.into_iter().map(|it| it.survey_id));
@@ -268,6 +283,32 @@ async fn survey_is_completed_in_steps_for_fourteen_days_and_its_score_reaches_th
     assert_eq!(late, Err(ErrorReason::NotAllowed));
     let state = it.world.0.lock();
     assert!(state.tickets.is_empty() && state.sent.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn overall_score_has_one_event_however_and_whenever_it_is_given() {
+    let it = Fixture::start();
+    for id in ["c1-1", "c1-2"] {
+        it.close(id).await;
+    }
+    it.emit("ticket.resolved", TICKET, "").await;
+    it.answer("c1-1", answers([0, 3], "")).await.unwrap();
+    assert_eq!(it.scored(), [""; 0]);
+    for comment in ["", "", "Danke"] {
+        it.answer("c1-1", answers([4, 0], comment)).await.unwrap();
+    }
+    it.world.0.lock().is_archived = true;
+    it.answer("c1-2", answers([3, 0], "Spät")).await.unwrap();
+    it.answer(TICKET, answers([5, 0], "")).await.unwrap();
+    let facts = "about=conversation queue=help account=web-de site=fra agent=mia";
+    let expected = [
+        format!("c1-1 {facts} score=4 speed=3"),
+        format!("c1-2 {facts} commented=true score=3"),
+        format!("{TICKET} about=ticket queue=account-de account=web-de site=fra score=5"),
+    ];
+    assert_eq!(it.scored(), expected);
+    it.emit("conversation.rated", "c1-1", "score").await;
+    assert_eq!(it.scored(), expected);
 }
 
 #[tokio::test(start_paused = true)]

@@ -14,7 +14,6 @@ use service_kit::{
 use crate::answers::Current;
 use crate::model::{self, OPEN_MS};
 use crate::stored::{Delivery, QuietPeriod, Step, Survey, Task};
-use crate::tickets::{GetTicketRequest, InternalComment, UpdateTicketRequest};
 use crate::{HOUR_MS, Surveys, link, texts};
 
 /// The delay of an invitation, so that it follows the last reply or the notice of a resolution.
@@ -162,21 +161,17 @@ impl Surveys {
 
     /// Returns a new survey about a ticket, unless the ticket is gone or has no customer.
     async fn of_ticket(&self, id: &str, closes_wall_ms: u64) -> Result<Option<Survey>, Refusal> {
-        let ticket_id = id.to_owned();
-        let request = GetTicketRequest { ticket_id };
-        let ticket = match self.context.api.call_as_system(&request).await {
-            Ok(found) => found.ticket.unwrap_or_default(),
-            Err(refused) if refused.reason() == ErrorReason::NotFound => return Ok(None),
-            Err(refused) => return Err(refused),
+        let Some(ticket) = self.context.links.tickets.get()?.get(id).await? else {
+            return Ok(None);
         };
-        let Some(account) = self.account(&ticket.account)? else {
+        let Some(account) = self.account(&ticket.customer.account)? else {
             return Ok(None);
         };
         let agent = self.staff.get(&ticket.assignee)?.map(|user| user.agent);
         Ok(Some(Survey {
-            id: request.ticket_id,
-            account: ticket.account,
-            customer: ticket.customer,
+            id: id.to_owned(),
+            account: ticket.customer.account,
+            customer: ticket.customer.customer,
             customer_name: ticket.customer_name,
             language: ticket.language,
             queue: account.queue.to_string(),
@@ -242,14 +237,11 @@ impl Surveys {
         }
         if survey.is_comment_late {
             let text = texts::quoted_comment(&survey);
-            let request = UpdateTicketRequest {
-                request_id: format!("survey/{}", survey.follow_up_ticket_id),
-                ticket_id: survey.follow_up_ticket_id,
-                comment: Some(InternalComment { text }),
-            };
+            let (tickets, ticket_id) = (context.links.tickets.get()?, &survey.follow_up_ticket_id);
+            let request_id = format!("survey/{ticket_id}");
             // A ticket that is closed or deleted takes no comment. The list of surveys still has it.
             let is_final = |it| matches!(it, ErrorReason::NotAllowed | ErrorReason::NotFound);
-            match context.api.call_as_system(&request).await {
+            match tickets.comment(&request_id, ticket_id, &text).await {
                 Err(refused) if !is_final(refused.reason()) => return Err(refused),
                 _ => {}
             }

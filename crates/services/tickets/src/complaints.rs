@@ -1,10 +1,15 @@
 //! Escalation, problem reports, compensations and follow-up contacts.
 
-use proto_api::v1::Refusal;
+use std::collections::BTreeSet;
+
+use futures::future::try_join_all;
+use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{not_found, permission_denied};
+use requests::limits;
 use requests::methods::Handlers;
-use service_kit::{Stored, principal};
+use service_kit::{Address, Stored, principal};
+use tokio::time::timeout;
 
 use crate::check::{self, require};
 use crate::edit::{Actor, Edit};
@@ -139,8 +144,10 @@ async fn request_compensation(
     let store = &service.context.store;
     let rule = || async {
         let (_, found) = service.visible(&request.ticket_id, caller).await?;
-        let key = customer_key(&found.value.ticket().identity());
-        let payouts = store.get::<Payouts>(cell, &key).await?;
+        let identity = found.value.ticket().identity();
+        // An unknown total is no reason to refuse: a supervisor decides instead.
+        let payouts = timeout(limits::CELLS_WAIT, read_payouts(service, cell, &identity)).await;
+        let payouts = payouts.ok().and_then(Result::ok);
         let policy = service.policy()?;
         let mut edit = Edit::new(&policy, found, Actor::of(caller, &policy));
         compensate(&mut edit, request, payouts.as_ref())?;
@@ -150,16 +157,67 @@ async fn request_compensation(
     Ok(v1::RequestCompensationResponse { ticket })
 }
 
+/// The payouts of one person. They are stored for each identity, so they follow merges and unmerges.
+struct PersonPayouts {
+    /// Those of the ticket's identity, in the ticket's cell.
+    own: Option<Stored<Payouts>>,
+    /// All others, each with its ID if it is in the ticket's cell.
+    others: Vec<(Option<String>, Option<Stored<Payouts>>)>,
+}
+
+/// Reads the payouts of every identity in a customer's profile. `cell` is the ticket's.
+async fn read_payouts(
+    service: &Service,
+    cell: u32,
+    identity: &Address,
+) -> Result<PersonPayouts, Refusal> {
+    let (store, cluster) = (&service.context.store, &service.context.cluster);
+    let profile = service.profile(identity).await?.unwrap_or_default();
+    let (own_key, mut places) = (customer_key(identity), BTreeSet::new());
+    for it in profile.identities.iter().chain([identity]) {
+        let current = match cluster.cell_for_customer(&it.account, &it.customer) {
+            // A profile keeps its identities on accounts that were removed.
+            Err(refused) if refused.reason() == ErrorReason::AccountNotFound => continue,
+            found => found?,
+        };
+        let cells = [current]
+            .into_iter()
+            .chain(cluster.previous_cells(&it.account));
+        places.extend(cells.map(|cell| (cell, customer_key(it))));
+    }
+    places.remove(&(cell, own_key.clone()));
+    let mut reads = Vec::new();
+    for (cell, key) in &places {
+        reads.push(store.get::<Payouts>(*cell, key));
+    }
+    let found = try_join_all(reads).await?;
+    let local_ids = places.into_iter().map(|it| (it.0 == cell).then_some(it.1));
+    Ok(PersonPayouts {
+        others: local_ids.zip(found).collect(),
+        own: store.get(cell, &own_key).await?,
+    })
+}
+
 /// Adds an amount to the customer's recent payouts and returns true, unless they would exceed the
-/// limit. Concurrent requests on different tickets conflict on this record.
-fn pay_out(edit: &mut Edit, read: Option<&Stored<Payouts>>, mut amount_minor: u64) -> bool {
-    let wall_ms = edit.policy.now_ms;
-    let mut days = read.map(|it| it.value.days.clone()).unwrap_or_default();
-    days.retain(|it| wall_ms < it.wall_ms + PAYOUT_WINDOW_MS);
-    let total = days.iter().map(|it| it.amount_minor).sum::<u64>() + amount_minor;
+/// limit. Concurrent requests on different tickets conflict if they are in the same cell.
+fn pay_out(edit: &mut Edit, payouts: &PersonPayouts, mut amount_minor: u64) -> bool {
+    let (wall_ms, read) = (edit.policy.now_ms, payouts.own.as_ref());
+    let is_recent = |it: &&Payout| wall_ms < it.wall_ms + PAYOUT_WINDOW_MS;
+    let all = payouts.others.iter().flat_map(|it| &it.1).chain(read);
+    let recent = all.flat_map(|it| &it.value.days).filter(is_recent);
+    let total = recent.map(|it| it.amount_minor).sum::<u64>() + amount_minor;
     if total > edit.policy.settings.compensation_limit_minor {
         return false;
     }
+    for other in &payouts.others {
+        match other {
+            (Some(_), Some(found)) => edit.writes.require_unchanged(found),
+            (Some(id), None) => edit.writes.require_absent::<Payouts>(id),
+            (None, _) => continue,
+        };
+    }
+    let days = read.into_iter().flat_map(|it| &it.value.days);
+    let mut days = Vec::from_iter(days.filter(is_recent).copied());
     let today = days.pop_if(|it| it.wall_ms / DAY_MS == wall_ms / DAY_MS);
     amount_minor += today.map_or(0, |it| it.amount_minor);
     days.push(Payout {
@@ -175,7 +233,7 @@ fn pay_out(edit: &mut Edit, read: Option<&Stored<Payouts>>, mut amount_minor: u6
 fn compensate(
     edit: &mut Edit,
     request: &v1::RequestCompensationRequest,
-    payouts: Option<&Stored<Payouts>>,
+    payouts: Option<&PersonPayouts>,
 ) -> Result<(), Refusal> {
     check::note("reason", &request.reason)?;
     let is_valid = (1..=AMOUNT_MAX).contains(&request.amount_minor);
@@ -194,7 +252,8 @@ fn compensate(
     let total = counted.map(|it| it.amount_minor).sum::<u64>() + request.amount_minor;
     let number = next_number(edit, "compensations", earlier.len())?;
     let is_within = total <= settings.compensation_limit_minor;
-    let state = match is_within && pay_out(edit, payouts, request.amount_minor) {
+    let is_paid = is_within && payouts.is_some_and(|it| pay_out(edit, it, request.amount_minor));
+    let state = match is_paid {
         true => CompensationState::Approved,
         false => CompensationState::Pending,
     };

@@ -5,7 +5,9 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, no_routing_config, permission_denied, refusal};
 use requests::methods::Handlers;
 use requests::{limits, normalize, validate};
-use service_kit::{Address, Entity as _, NewTicket, TicketOrigin, Tickets, principal};
+use service_kit::{
+    Address, Entity as _, NewTicket, TicketOrigin, TicketSummary, Tickets, principal,
+};
 use tokio::time::timeout;
 use unicode_text::is_blank;
 
@@ -207,7 +209,8 @@ impl Service {
         }
     }
 
-    /// Sets the name and the language that are given. The profile's language is the last resort.
+    /// Sets the name and the language that are given. The customer's profile supplies a
+    /// language and a level that the ticket lacks.
     async fn personalize(&self, ticket: &mut Ticket, name: &str, language: &str) {
         for (value, given) in [
             (&mut ticket.customer_name, name),
@@ -217,22 +220,31 @@ impl Service {
                 *value = one_line(given, limits::SHORT_BYTES_MAX);
             }
         }
-        if ticket.language.is_empty()
-            && !ticket.internal
-            && let Ok(customers) = self.context.links.customers.get()
-            && let Ok(Ok(Some(profile))) =
-                timeout(limits::CELLS_WAIT, customers.find(&ticket.identity())).await
+        let lacks_language = ticket.language.is_empty() && !ticket.internal;
+        let lacks_level = ticket.customer_level.is_empty() && !ticket.customer.is_empty();
+        if (lacks_language || lacks_level)
+            && let Ok(Some(profile)) = self.profile(&ticket.identity()).await
         {
-            ticket.language = profile.language;
+            if lacks_language {
+                ticket.language = profile.language;
+            }
+            if lacks_level {
+                ticket.customer_level = profile.level;
+            }
         }
     }
 
     /// Returns the ticket that a follow-up's key `survey/ID` names, if it exists.
     async fn surveyed(&self, key: &str) -> Result<Option<Ticket>, Refusal> {
         let id = key.strip_prefix("survey/");
-        let Some(id) = id.filter(|id| model::parse_id(id).is_ok()) else {
-            return Ok(None);
-        };
+        match id.filter(|id| model::parse_id(id).is_ok()) {
+            Some(id) => self.find(id).await,
+            None => Ok(None),
+        }
+    }
+
+    /// Returns a ticket if it exists, without an access check.
+    async fn find(&self, id: &str) -> Result<Option<Ticket>, Refusal> {
         match self.read(id).await {
             Ok((_, found)) => Ok(found.value.ticket),
             Err(refused) if refused.reason() == ErrorReason::NotFound => Ok(None),
@@ -341,5 +353,27 @@ impl Tickets for Service {
             offline_wall_ms: 0,
         };
         self.create_once(automatic).await
+    }
+
+    async fn get(&self, id: &str) -> Result<Option<TicketSummary>, Refusal> {
+        Ok(self.find(id).await?.map(|ticket| TicketSummary {
+            customer: ticket.identity(),
+            customer_name: ticket.customer_name,
+            language: ticket.language,
+            assignee: ticket.assignee,
+        }))
+    }
+
+    async fn comment(&self, request_id: &str, id: &str, text: &str) -> Result<(), Refusal> {
+        let request = v1::UpdateTicketRequest {
+            request_id: request_id.to_owned(),
+            ticket_id: id.to_owned(),
+            comment: Some(v1::NewComment {
+                text: text.to_owned(),
+                ..v1::NewComment::default()
+            }),
+            ..v1::UpdateTicketRequest::default()
+        };
+        self.context.api.call_as_system(&request).await.map(drop)
     }
 }

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use proto_api::v1::{Principal, Refusal, Role};
 use service_kit::{Event, Stored, Transaction};
 
-use crate::entities::{customer_key, part_id};
+use crate::entities::part_id;
 use crate::model::{Policy, is_supervisor, label, not_allowed, user_of};
 use crate::stored::{EntryRecord, Job, JobKind, Notification, Outgoing, SlaClock, TicketRecord};
 use crate::v1::{
@@ -589,7 +589,6 @@ impl<'a> Edit<'a> {
             writes.put(&EntryRecord {
                 ticket_id: id.clone(),
                 entry: Some(entry),
-                customer_key: customer_key(&ticket.identity()),
             });
         }
         for (at, mut notification) in self.notifications.into_iter().enumerate() {

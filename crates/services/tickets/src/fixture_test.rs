@@ -15,13 +15,12 @@ use requests::errors::{not_found, quorum_lost};
 use requests::methods::Handlers;
 use service_kit::testing::{FixedCluster, FixedStaff, MemoryStore, context, serve_api};
 use service_kit::{
-    Address, ChannelInfo, Channels, ClusterNode, ClusterView, CustomerProfile, Customers,
-    Dispatcher, Event, Files, KeptFiles, Registry, Runner, Snapshot,
+    Address, ChannelInfo, Channels, ClusterNode, ClusterView, ConversationTags, CustomerProfile,
+    Customers, Dispatcher, Event, Files, KeptFiles, Registry, Runner, Snapshot,
 };
 use types::ids::{AccountId, HoursId};
 use types::routing_config::{HoursConfig, Residency, RoutingConfig};
 
-use crate::jobs::{GetTags, Tags};
 use crate::{MINUTE_MS, Service, Shared, v1};
 
 /// An agent at the site `iad`.
@@ -58,7 +57,7 @@ impl ClusterView for TwoCells {
 }
 
 /// The other services. Every conversation is Ann's on `mail-us`, which is the only account with an
-/// adapter, and which is a verified identity of Ann on `web-us`.
+/// adapter, and which is a verified identity of Ann on `web-us`. Zoe has a merged profile.
 #[derive(Default)]
 pub(crate) struct Others {
     pub(crate) sent: Mutex<Vec<String>>,
@@ -100,6 +99,14 @@ impl Channels for Others {
 #[async_trait::async_trait]
 impl Customers for Others {
     async fn find(&self, identity: &Address) -> Result<Option<CustomerProfile>, Refusal> {
+        let merged = ["web-us", "mail-us", "mail-de"].map(|account| address(account, "zoe"));
+        if merged.contains(identity) {
+            return Ok(Some(CustomerProfile {
+                level: "gold".to_owned(),
+                identities: merged.into(),
+                ..CustomerProfile::default()
+            }));
+        }
         Ok(
             (*identity == address("web-us", "ann")).then(|| CustomerProfile {
                 verified: vec![address("mail-us", "ann")],
@@ -107,6 +114,13 @@ impl Customers for Others {
                 ..CustomerProfile::default()
             }),
         )
+    }
+}
+
+#[async_trait::async_trait]
+impl ConversationTags for Others {
+    async fn get(&self, _: &str) -> Result<Vec<String>, Refusal> {
+        Ok(vec!["refund".to_owned()])
     }
 }
 
@@ -199,13 +213,6 @@ fn engine(handlers: &mut Handlers<Arc<Others>>) {
         })
     });
     handlers.add::<api::WhisperRequest>(|_, _, _| Box::pin(async { Ok(Default::default()) }));
-    handlers.add::<GetTags>(|_, _, _| {
-        Box::pin(async {
-            Ok(Tags {
-                tags: vec!["refund".to_owned()],
-            })
-        })
-    });
 }
 
 pub(crate) struct Fixture {
@@ -254,6 +261,7 @@ impl Fixture {
         let (others, links) = (Arc::new(Others::default()), &context.links);
         links.channels.set(&(others.clone() as Arc<dyn Channels>));
         links.customers.set(&(others.clone() as Arc<dyn Customers>));
+        (links.conversation_tags).set(&(others.clone() as Arc<dyn ConversationTags>));
         links.files.set(&(others.clone() as Arc<dyn Files>));
         links
             .kept_files

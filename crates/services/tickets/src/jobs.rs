@@ -4,7 +4,6 @@
 //! until it succeeds, possibly more than once, so every job is idempotent.
 
 use futures::stream::{self, StreamExt as _};
-use proto_api::rpc::Rpc;
 use proto_api::v1::{
     ConversationState, ConversationSummary, ErrorReason, OpenRequest, Refusal,
     SupervisorServiceGetTranscriptRequest, WhisperRequest, author, transcript_item,
@@ -44,26 +43,6 @@ pub(crate) fn is_permanent(refused: &Refusal) -> bool {
         ConversationLost,
     ];
     refused.retry_after_ms == 0 && reasons.contains(&refused.reason())
-}
-
-/// The desk service's `GetAnnotationsRequest`. Services do not depend on each other's crates.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct GetTags {
-    #[prost(string, tag = "1")]
-    conversation_id: String,
-}
-
-/// The part of `GetAnnotationsResponse` that rules use.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Tags {
-    #[prost(string, repeated, tag = "1")]
-    pub(crate) tags: Vec<String>,
-}
-
-impl Rpc for GetTags {
-    type Response = Tags;
-    const PATH: &'static str = "/antiphon.desk.v1.DeskService/GetAnnotations";
-    const READ_ONLY: bool = true;
 }
 
 pub(crate) struct Jobs(pub(crate) Shared);
@@ -207,10 +186,8 @@ impl Jobs {
     async fn apply_rule(&self, cell: u32, job: &Job) -> Result<(), Refusal> {
         let rule = job.rule.clone().unwrap_or_default();
         if rule.trigger() == ConversationTrigger::Tagged {
-            let request = GetTags {
-                conversation_id: job.subject.clone(),
-            };
-            let tags = self.0.context.api.call_as_system(&request).await?.tags;
+            let desk = self.0.context.links.conversation_tags.get()?;
+            let tags = desk.get(&job.subject).await?;
             if !tags.contains(&rule.value.trim().to_lowercase()) {
                 return Ok(());
             }

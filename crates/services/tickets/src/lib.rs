@@ -4,7 +4,7 @@
 //! whether by a client, a timer or a rule, goes through an [`edit::Edit`]. It is pure, and produces
 //! one transaction with the ticket, its history, its events and all notifications.
 //!
-//! - Pure rules: `model`, `edit`, `sla`, `check` and `texts`.
+//! - Pure rules: `model`, `edit`, `sla`, `check`, `search_index` and `texts`.
 //! - RPCs: `create`, `update`, `complaints`, `list`, `views`, `notifications`, `files`, `customer`
 //!   and `settings`.
 //! - Background work: `lifecycle` (SLA steps, closing and deletion), `jobs` (work that needs other
@@ -29,6 +29,9 @@ mod notifications;
 mod outbox;
 #[cfg(test)]
 mod safeguards_test;
+mod search_index;
+#[cfg(test)]
+mod search_index_test;
 #[cfg(test)]
 mod service_test;
 mod settings;
@@ -42,12 +45,12 @@ use std::sync::Arc;
 use futures::future::join_all;
 use proto_api::v1::{ConversationSummary, GetConversationRequest, Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{internal, not_found};
+use requests::errors::{internal, not_found, quorum_lost};
 use requests::limits;
 use requests::methods::Handlers;
 use service_kit::{
-    CONTROL_GROUP, Entity, PersonalData, Registry, SearchSource, ServiceContext, StaffDirectory,
-    Stored, Tickets, group_name, principal,
+    Address, CONTROL_GROUP, CustomerProfile, Entity, PersonalData, Registry, SearchSource,
+    ServiceContext, StaffDirectory, Stored, Tickets, group_name, principal,
 };
 use tokio::time::timeout;
 
@@ -141,6 +144,13 @@ impl Service {
             Ok(Ok(found)) => Ok(found),
             _ => store.local_control().get(id),
         }
+    }
+
+    /// Returns the profile that has this identity, if there is one.
+    async fn profile(&self, identity: &Address) -> Result<Option<CustomerProfile>, Refusal> {
+        let customers = self.context.links.customers.get()?;
+        let found = timeout(limits::CELLS_WAIT, customers.find(identity)).await;
+        found.map_err(|_| quorum_lost())?
     }
 
     fn cells(&self) -> Vec<u32> {

@@ -8,19 +8,16 @@ use std::collections::BTreeSet;
 use futures::future::{try_join, try_join_all};
 use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use records::Record;
 use requests::methods::Handlers;
 use requests::{normalize, validate};
-use service_kit::{
-    Address, Entity, Order, Scan, SearchDocument, SearchQuery, SearchSource, Stored, principal,
-};
+use service_kit::{Address, Entity, Order, Scan, SearchQuery, principal};
 
 use crate::check::{self, require};
 use crate::entities::{Dimension, customer_key, part_id, parts_prefix};
 use crate::model::{self, ACTIVE, Policy, allows, user_of};
 use crate::stored::{EntryRecord, TicketRecord};
-use crate::v1::{self, EntryKind, Ticket, TicketFilter, TicketStatus};
-use crate::{Service, Shared, views};
+use crate::v1::{self, Ticket, TicketFilter, TicketStatus};
+use crate::{Service, Shared, search_index, views};
 
 pub(crate) const ENTRIES_PER_PAGE: u32 = 200;
 const PAGE_SIZE_MAX: usize = 100;
@@ -29,9 +26,6 @@ const PAGE_SIZE_DEFAULT: usize = 50;
 const READS_PER_RANGE: usize = 4;
 /// The number of tickets in each read after the first.
 const READ_SIZE: u32 = 250;
-/// The number of hits per cell that a search examines.
-const HITS_MAX: usize = 200;
-const INDEX: &str = "tickets";
 
 pub(crate) fn declare(handlers: &mut Handlers<Shared>) {
     handlers.add::<v1::GetTicketRequest>(|service, request, call| {
@@ -125,7 +119,7 @@ impl<'a> Selection<'a> {
         }
     }
 
-    fn contains(&self, record: &TicketRecord) -> bool {
+    pub(crate) fn contains(&self, record: &TicketRecord) -> bool {
         let (filter, it) = (&self.filter, record.ticket());
         let is = |wanted: &str, value: &str| wanted.is_empty() || wanted == value;
         it.meets(&filter.conditions)
@@ -235,7 +229,7 @@ impl<'a> Selection<'a> {
         !self.filter.query.trim().is_empty()
     }
 
-    /// Returns about `size` of the best matches in one cell, with their scores.
+    /// Returns up to `size` of the best matches in one cell, with their scores.
     pub(crate) async fn search(
         &self,
         cell: u32,
@@ -245,33 +239,24 @@ impl<'a> Selection<'a> {
         let hits = match model::parse_id(&self.filter.query) {
             Ok((_, id)) => vec![(f32::MAX, id)],
             Err(_) => {
-                let customer =
-                    (!self.customer.is_empty()).then(|| vec![customer_term(&self.customer)]);
                 let query = SearchQuery {
-                    index: INDEX.to_owned(),
+                    index: search_index::INDEX.to_owned(),
                     text: self.filter.query.clone(),
-                    filters: Vec::from_iter(customer),
-                    limit: HITS_MAX,
+                    filters: search_index::conditions(self.policy, self.caller, &self.filter),
+                    limit: size,
                 };
                 let hits = context.links.search.get()?.query(cell, &query).await?;
                 hits.into_iter().map(|hit| (hit.score, hit.id)).collect()
             }
         };
+        let mut reads = Vec::new();
+        for (_, id) in &hits {
+            reads.push(context.store.get::<TicketRecord>(cell, id));
+        }
         let mut found = Vec::new();
-        for hits in hits.chunks(size.max(PAGE_SIZE_DEFAULT)) {
-            let mut reads = Vec::new();
-            for (_, id) in hits {
-                reads.push(context.store.get::<TicketRecord>(cell, id));
-            }
-            for (hit, read) in hits.iter().zip(try_join_all(reads).await?) {
-                found.extend(
-                    read.filter(|it| self.contains(&it.value))
-                        .map(|it| (hit.0, it.value)),
-                );
-            }
-            if found.len() >= size {
-                break;
-            }
+        for (hit, read) in hits.iter().zip(try_join_all(reads).await?) {
+            let selected = read.filter(|it| self.contains(&it.value));
+            found.extend(selected.map(|it| (hit.0, it.value)));
         }
         Ok(found)
     }
@@ -355,44 +340,4 @@ async fn get(
         has_earlier_entries: !page.next_cursor.is_empty(),
         subtasks: tickets(merge(vec![subtasks], PAGE_SIZE_DEFAULT).0),
     })
-}
-
-fn customer_term(key: &str) -> String {
-    format!("customer:{key}")
-}
-
-/// The index includes internal comments. Only staff can search it: customers have no such RPC.
-impl SearchSource for Service {
-    fn index(&self) -> &'static str {
-        INDEX
-    }
-
-    fn kinds(&self) -> &'static [&'static str] {
-        &[TicketRecord::KIND, EntryRecord::KIND]
-    }
-
-    fn document(&self, record: &Record) -> Option<SearchDocument> {
-        if record.key.kind() == EntryRecord::KIND {
-            let found = Stored::<EntryRecord>::decode(record).ok()?.value;
-            let entry = found.entry.filter(|it| it.kind() == EntryKind::Comment)?;
-            return Some(SearchDocument {
-                result_id: found.ticket_id,
-                title: String::new(),
-                text: entry.text,
-                filters: vec![customer_term(&found.customer_key)],
-            });
-        }
-        let ticket = Stored::<TicketRecord>::decode(record).ok()?.value.ticket?;
-        let names = [&ticket.ticket_id, &ticket.customer_name, &ticket.customer];
-        let words = names
-            .into_iter()
-            .chain(&ticket.tags)
-            .chain(BTreeSet::from_iter(ticket.fields.values()));
-        Some(SearchDocument {
-            text: Vec::from_iter(words.map(String::as_str)).join("\n"),
-            filters: vec![customer_term(&customer_key(&ticket.identity()))],
-            result_id: ticket.ticket_id,
-            title: ticket.subject,
-        })
-    }
 }

@@ -1,7 +1,6 @@
-//! Tests of lists over many tickets, which are also the benchmark of views.
+//! Tests of lists over many tickets.
 
 use service_kit::Transaction;
-use tokio::time::Instant;
 
 use crate::fixture_test::{FELIX, Fixture, GRACE};
 use crate::model::{ID_NUMBERS, format_id};
@@ -86,27 +85,15 @@ async fn pages_merge_cells_and_statuses_without_gaps_or_repeats() {
     );
 }
 
-/// With `ANTIPHON_BENCH_TICKETS=1000000` and `--nocapture`, this prints the latency at that size.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn standard_views_return_a_full_page() {
-    #[allow(clippy::disallowed_methods, reason = "selects the benchmark")]
-    let size = std::env::var("ANTIPHON_BENCH_TICKETS").ok();
-    let (count, rounds) = size.map_or((700, 1), |size| (size.parse().unwrap(), 200));
     let it = Fixture::start();
-    fill(&it, count).await;
+    fill(&it, 700).await;
     for view_id in ["mine", "unassigned", "active", "pending", "resolved", "all"] {
-        let mut times = Vec::new();
-        for _ in 0..rounds {
-            let request = ListTicketsRequest {
-                view_id: view_id.to_owned(),
-                ..Default::default()
-            };
-            let start = Instant::now();
-            assert_eq!(it.call(GRACE, request).await.unwrap().tickets.len(), 50);
-            times.push(start.elapsed());
-        }
-        times.sort();
-        let (p50, p99) = (times[rounds / 2], times[rounds * 99 / 100]);
-        println!("{count} tickets, view {view_id}: p50 {p50:?}, p99 {p99:?}");
+        let request = ListTicketsRequest {
+            view_id: view_id.to_owned(),
+            ..Default::default()
+        };
+        assert_eq!(it.call(GRACE, request).await.unwrap().tickets.len(), 50);
     }
 }

@@ -1,5 +1,6 @@
 //! Pure rules: IDs, conditions, mentions and who may see a ticket.
 
+use std::cell::LazyCell;
 use std::sync::Arc;
 
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
@@ -138,7 +139,7 @@ impl Department {
         }
     }
 
-    fn has(&self, user: &String) -> bool {
+    pub(crate) fn has(&self, user: &String) -> bool {
         self.members.contains(user) || (1..=TIER_MAX).any(|tier| self.tier(tier).contains(user))
     }
 }
@@ -173,13 +174,13 @@ impl Policy {
         })
     }
 
-    fn sites_of(&self, agent: &str) -> Vec<String> {
+    pub(crate) fn sites_of(&self, agent: &str) -> Vec<String> {
         let profile = (self.routing.as_deref()).and_then(|config| agent_profile(config, agent));
         Vec::from_iter(profile.map(|profile| profile.site.to_string()))
     }
 
     /// Returns true if an account's customers may be served from one of these sites.
-    fn is_resident(&self, account: &str, sites: &[String]) -> bool {
+    pub(crate) fn is_resident(&self, account: &str, sites: &[String]) -> bool {
         self.account(account).is_none_or(|account| {
             let mut allowed = account.residency.sites();
             account.residency.is_anywhere() || allowed.any(|it| sites.contains(&it.to_string()))
@@ -200,7 +201,8 @@ impl Policy {
             && (&ticket.account, &ticket.customer) == (&caller.account, &caller.name)
     }
 
-    /// Returns true if a staff user or an API key belongs to an audience.
+    /// Returns true if a staff user or an API key belongs to an audience. `search_index` has the
+    /// same rules as search filters.
     pub(crate) fn admits(&self, caller: &Principal, audience: &Audience) -> bool {
         let department = self.department(&audience.department);
         let is_member = department.is_some_and(|it| it.has(&caller.name));
@@ -223,13 +225,16 @@ impl Policy {
         }
     }
 
-    /// Returns the staff users that a text names with `@`.
+    /// Returns the staff users that a text names with `@`, in any case.
     pub(crate) fn mentions(&self, text: &str, account: &str) -> Vec<String> {
         let is_part = |c: char| c.is_ascii_alphanumeric() || "@._-".contains(c);
         let words = text.split(|c| !is_part(c));
-        let mut found = Vec::new();
-        for word in words.filter_map(|word| word.strip_prefix('@')).take(100) {
-            let user = self.eligible(word.trim_end_matches('.'), account);
+        let names = words.filter_map(|word| word.strip_prefix('@')).take(100);
+        let (mut found, staff) = (Vec::new(), LazyCell::new(|| self.staff.list()));
+        for name in names.map(|name| name.trim_end_matches('.')) {
+            // User names are unique regardless of case.
+            let user = (staff.iter().flatten()).find(|it| it.name.eq_ignore_ascii_case(name));
+            let user = user.and_then(|it| self.eligible(&it.name, account));
             found.extend(user.map(|it| it.name).filter(|it| !found.contains(it)));
         }
         found.truncate(MENTIONS_MAX);

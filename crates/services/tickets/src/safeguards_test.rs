@@ -77,6 +77,37 @@ async fn compensation_limit_covers_all_tickets_of_a_customer_for_30_days() {
     }
 }
 
+/// Requests 20.00 for Zoe on a new ticket, and returns true if it needs approval.
+async fn needs_approval(it: &Fixture, account: &str) -> bool {
+    let ticket = it.create(|it| (it.account, it.customer) = (account.into(), "zoe".into()));
+    let request = RequestCompensationRequest {
+        ticket_id: ticket.await,
+        amount_minor: 2_000,
+        reason: "Voucher".to_owned(),
+        ..Default::default()
+    };
+    let response = it.call("root", request).await.unwrap();
+    response.ticket.unwrap().awaits_approval()
+}
+
+#[tokio::test(start_paused = true)]
+async fn compensation_limit_covers_all_identities_of_a_profile() {
+    let it = Fixture::start();
+    it.memory.groups[2].set_quorum(false);
+    assert!(needs_approval(&it, "web-us").await, "the total is unknown");
+    it.memory.groups[2].set_quorum(true);
+    assert!(!needs_approval(&it, "mail-de").await);
+    assert!(!needs_approval(&it, "mail-us").await);
+    assert!(needs_approval(&it, "web-us").await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn ticket_without_a_conversation_takes_the_level_from_the_profile() {
+    let it = Fixture::start();
+    let id = it.create(|it| it.customer = "zoe".to_owned()).await;
+    assert_eq!(it.ticket(&id).await.customer_level, "gold");
+}
+
 #[tokio::test(start_paused = true)]
 async fn rules_do_not_share_a_survey_follow_up_with_agents() {
     let it = Fixture::start();

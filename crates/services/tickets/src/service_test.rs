@@ -71,7 +71,7 @@ async fn second_editor_gets_a_conflict_but_can_comment() {
     let note = UpdateTicketRequest {
         request_id: "once".to_owned(),
         changes: None,
-        comment: comment("请@grace-miller看看, cc x@sam.", false),
+        comment: comment("请@Grace-Miller看看, cc x@sam.", false),
         ..edit(TicketPriority::Low)
     };
     it.call(FELIX, note.clone()).await.unwrap();

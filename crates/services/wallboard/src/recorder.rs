@@ -18,6 +18,9 @@ use crate::model::{
 use crate::store::v1::{Sample, Sampling, Tally};
 use crate::v1::{Figures, GetWallboardResponse, Overflow};
 
+/// The event of a survey's overall score. It also follows each `conversation.rated`, which therefore
+/// does not count.
+const SCORED: &str = "survey.scored";
 /// How long sampling continues after an event. Events extend it only when half of it has passed.
 const LINGER_MS: u64 = MINUTE_MS;
 /// The delay between the attempts of consecutive cells, so that usually only one reads the figures.
@@ -44,7 +47,8 @@ impl Worker for Tallier {
         entry: &FeedEvent,
         writes: &mut Transaction,
     ) -> Result<(), Refusal> {
-        if !entry.event.kind.starts_with("conversation.") {
+        let kind = entry.event.kind.as_str();
+        if !kind.starts_with("conversation.") && kind != SCORED {
             return Ok(());
         }
         let sampling = writes.latest::<Sampling>(records, SINGLETON)?;
@@ -80,9 +84,7 @@ fn tally_of(entry: &FeedEvent) -> Option<Tally> {
         ..Tally::default()
     };
     match entry.event.kind.as_str() {
-        "conversation.rated" => {
-            (tally.ratings, tally.score_sum) = (1, fact("score")?.parse().ok()?)
-        }
+        SCORED => (tally.ratings, tally.score_sum) = (1, fact("score")?.parse().ok()?),
         "conversation.assigned" => tally.overflow.push(Overflow {
             to_site: fact("agentSite").filter(|site| *site != tally.site)?,
             from_site: tally.site.clone(),

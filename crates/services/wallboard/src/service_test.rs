@@ -110,7 +110,7 @@ impl Fixture {
         let data = [("queue", "travel"), ("site", "fra")];
         let data = data.iter().chain(facts);
         let event = Event {
-            kind: format!("conversation.{kind}"),
+            kind: kind.to_owned(),
             data: (data.map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))).collect(),
             ..Event::default()
         };
@@ -187,13 +187,17 @@ fn total_weighs_each_cell_by_its_conversations() {
 async fn ratings_and_overflow_of_all_cells_count_for_thirty_minutes() {
     let fixture = Fixture::start();
     for (cell, score) in [(1, "5"), (1, "4"), (2, "2")] {
-        fixture.emit(cell, "rated", &[("score", score)]);
-        fixture.emit(cell, "assigned", &[("agentSite", "iad")]);
+        fixture.emit(cell, "survey.scored", &[("score", score)]);
+        fixture.emit(cell, "conversation.assigned", &[("agentSite", "iad")]);
     }
-    fixture.emit(1, "assigned", &[("agentSite", "fra")]);
-    fixture.emit(1, "rated", &[("score", "1"), ("synthetic", "true")]);
+    fixture.emit(1, "conversation.assigned", &[("agentSite", "fra")]);
+    let synthetic = [("agentSite", "iad"), ("synthetic", "true")];
+    fixture.emit(1, "conversation.assigned", &synthetic);
+    for repetition in ["conversation.rated", "survey.answered"] {
+        fixture.emit(1, repetition, &[("score", "5")]);
+    }
     fixture.advance(0).await;
-    fixture.emit(1, "rated", &[("score", "4")]);
+    fixture.emit(1, "survey.scored", &[("score", "4")]);
     fixture.advance(WINDOW_MS - 1).await;
     let board = fixture.call(GetWallboardRequest {}).await.unwrap();
     let csat = |row: &NamedFigures| row.figures.unwrap().csat_hundredths;
@@ -221,7 +225,7 @@ async fn samples_are_taken_only_while_there_is_activity() {
     assert_eq!(fixture.revisions(), [0, 0, 0]);
 
     fixture.set_waiting(1);
-    fixture.emit(1, "opened", &[]);
+    fixture.emit(1, "conversation.opened", &[]);
     fixture.intervals(6).await;
     assert_eq!(fixture.waiting_trend().await, [(2, false); 6]);
     let coarse = GetTrendRequest {
@@ -247,8 +251,8 @@ async fn samples_are_taken_only_while_there_is_activity() {
 async fn trend_continues_without_a_cell_and_is_readable_without_a_quorum() {
     let fixture = Fixture::start();
     fixture.set_waiting(1);
-    fixture.emit(1, "opened", &[]);
-    fixture.emit(2, "opened", &[]);
+    fixture.emit(1, "conversation.opened", &[]);
+    fixture.emit(2, "conversation.opened", &[]);
     fixture.intervals(1).await;
     fixture.memory.groups[1].set_quorum(false);
     fixture.intervals(1).await;
@@ -268,7 +272,7 @@ async fn trend_continues_without_a_cell_and_is_readable_without_a_quorum() {
 async fn limited_supervisor_sees_only_their_sites_and_queues() {
     let fixture = Fixture::start();
     fixture.set_waiting(1);
-    fixture.emit(1, "assigned", &[("agentSite", "iad")]);
+    fixture.emit(1, "conversation.assigned", &[("agentSite", "iad")]);
     fixture.intervals(1).await;
     let limits: (&[&str], &[&str]) = (&[], &["travel"]);
     let board = fixture.call_limited(GetWallboardRequest {}, limits).await;

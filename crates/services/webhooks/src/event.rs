@@ -48,6 +48,7 @@ const TYPES: &[&str] = &[
     NOTICE_CREATED,
     "problem.reported",
     "survey.answered",
+    "survey.scored",
     "ticket.commented",
     "ticket.created",
     "ticket.escalated",

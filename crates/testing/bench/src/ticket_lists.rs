@@ -2,7 +2,7 @@
 //!
 //! The ticket and search services run in this process, with all tickets in one cell. The figures
 //! exclude the round trip to a quorum. Every tenth search follows a new ticket, and includes the
-//! time to index it.
+//! time to index it. A server indexes on another thread, and a search waits at most 20 ms for it.
 
 use std::io;
 use std::sync::Arc;
@@ -38,6 +38,8 @@ const DESCRIPTION_WORDS: usize = 25;
 pub struct TicketsReport {
     /// Number of tickets.
     pub tickets: u32,
+    /// What one ticket and its timeline count against `records.cell_quota_mib`, in bytes.
+    pub quota_bytes_per_ticket: u64,
     /// Resident memory with all tickets and their index, in MiB.
     pub resident_mib: f64,
     /// Time to build the search index, in seconds.
@@ -46,6 +48,8 @@ pub struct TicketsReport {
     pub view_ms: Percentiles,
     /// Latency of the best 50 matches of one or two words.
     pub search_ms: Percentiles,
+    /// Latency of a search within a standard view.
+    pub view_search_ms: Percentiles,
 }
 
 struct NoConversations;
@@ -104,6 +108,15 @@ async fn create(methods: &MethodTable, random: &Random) -> anyhow::Result<()> {
     call(methods, &request).await.map(drop)
 }
 
+/// Returns one or two topics, or another word.
+fn query(random: &Random, number: usize) -> String {
+    match number % 3 {
+        0 => topic(random).to_owned(),
+        1 => format!("{} {}", topic(random), topic(random)),
+        _ => word(random),
+    }
+}
+
 fn search_request(query: String) -> ListTicketsRequest {
     let filter = TicketFilter {
         query,
@@ -127,6 +140,8 @@ pub async fn run(args: &BenchTicketsArgs) -> anyhow::Result<TicketsReport> {
         clock.advance_ms(1_000);
         create(&registry.methods, &random).await?;
     }
+    let cell = context.store.replica(1).context("the cell is missing")?;
+    let quota_bytes_per_ticket = cell.records().usage().bytes / u64::from(args.tickets);
 
     search::register(&context, &mut registry, Arc::new(NoConversations));
     let (methods, started) = (&registry.methods, Instant::now());
@@ -137,36 +152,39 @@ pub async fn run(args: &BenchTicketsArgs) -> anyhow::Result<TicketsReport> {
     ensure!(!found.tickets.is_empty(), "the search found nothing");
     let index_seconds = started.elapsed().as_secs_f64();
 
-    let (mut views, mut searches) = (LatencyHistogram::default(), LatencyHistogram::default());
+    let mut latencies: [LatencyHistogram; 3] = Default::default();
     for number in 0..READS {
         let view = ListTicketsRequest {
             view_id: VIEWS[number % VIEWS.len()].to_owned(),
             ..ListTicketsRequest::default()
         };
-        let search = search_request(match number % 3 {
-            0 => topic(&random).to_owned(),
-            1 => format!("{} {}", topic(&random), topic(&random)),
-            _ => word(&random),
-        });
+        let search = search_request(query(&random, number));
+        let view_search = ListTicketsRequest {
+            view_id: view.view_id.clone(),
+            ..search_request(query(&random, number))
+        };
         if number % 10 == 0 {
             create(methods, &random).await?;
         }
-        for (request, latencies) in [(view, &mut views), (search, &mut searches)] {
+        for (request, latencies) in [view, search, view_search].iter().zip(&mut latencies) {
             let started = Instant::now();
-            let found = call(methods, &request).await?;
+            let found = call(methods, request).await?;
             latencies.record(started.elapsed());
             ensure!(found.missing_cells.is_empty(), "a cell did not answer");
-            let is_search = request.view_id.is_empty();
+            let is_search = request.filter.is_some();
             ensure!(is_search || !found.tickets.is_empty(), "a view is empty");
         }
     }
     context.stop.cancel();
+    let [view_ms, search_ms, view_search_ms] = latencies.map(|it| it.percentiles());
     Ok(TicketsReport {
         tickets: args.tickets,
+        quota_bytes_per_ticket,
         resident_mib: usage::rss_mib(std::process::id()),
         index_seconds,
-        view_ms: views.percentiles(),
-        search_ms: searches.percentiles(),
+        view_ms,
+        search_ms,
+        view_search_ms,
     })
 }
 
@@ -174,10 +192,17 @@ pub async fn run(args: &BenchTicketsArgs) -> anyhow::Result<TicketsReport> {
 pub fn lines(report: &TicketsReport) -> Vec<String> {
     vec![
         format!(
-            "{} tickets: {:.0} MiB resident, indexed in {:.1} s",
-            report.tickets, report.resident_mib, report.index_seconds
+            "{} tickets: {} bytes of quota each, {:.0} MiB resident, indexed in {:.1} s",
+            report.tickets,
+            report.quota_bytes_per_ticket,
+            report.resident_mib,
+            report.index_seconds
         ),
-        format!("  view    {}", format_latency(&report.view_ms)),
-        format!("  search  {}", format_latency(&report.search_ms)),
+        format!("  view              {}", format_latency(&report.view_ms)),
+        format!("  search            {}", format_latency(&report.search_ms)),
+        format!(
+            "  search in a view  {}",
+            format_latency(&report.view_search_ms)
+        ),
     ]
 }

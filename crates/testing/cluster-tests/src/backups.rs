@@ -13,6 +13,7 @@ use channels::v1::{ChannelSettings, SetChannelRequest};
 use client::Client;
 use client::api::{ListConversationsRequest, SearchArchiveRequest};
 use config::Config;
+use knowledge::v1 as articles;
 use platform::{Env, memory};
 use server::dev::{DevOptions, SITES, config};
 use server::{InitOptions, Node, TimingProfile};
@@ -105,6 +106,25 @@ async fn upload(
     (download, picture)
 }
 
+/// Publishes an article that shows an image, and returns the image's path and bytes.
+async fn publish_image(admin: &Client) -> (String, Bytes) {
+    let data = Bytes::from([&b"\x89PNG\r\n\x1a\n"[..], &[8; 9_000]].concat());
+    let upload = articles::UploadArticleImageRequest { data: data.clone() };
+    let path = admin.call(upload).await.unwrap().path;
+    let save = articles::SaveArticleRequest {
+        content: Some(articles::ArticleContent {
+            title: "Find the baggage desk".to_owned(),
+            body: format!("![Map]({path})"),
+            ..Default::default()
+        }),
+        language: "en".to_owned(),
+        action: articles::ArticleAction::Publish.into(),
+        ..Default::default()
+    };
+    admin.call(save).await.unwrap();
+    (path, data)
+}
+
 #[tokio::test(start_paused = true)]
 async fn restored_cluster_has_the_archive_and_the_files_and_refuses_old_nodes() {
     let env = memory::env(391);
@@ -119,12 +139,10 @@ async fn restored_cluster_has_the_archive_and_the_files_and_refuses_old_nodes() 
     evicted(&dev, &closed[0]).await;
     let open = open_conversation_as(&admin, "joe").await;
     let (download, picture) = upload(&env, &admin, (&dev.api_addresses()[0], &open)).await;
-    assert!(back_up(&admin).await.parts[0].files >= 2);
-    admin
-        .customer()
-        .send(message(&open, "late", "too late"))
-        .await
-        .unwrap();
+    let image = publish_image(&admin).await;
+    assert!(back_up(&admin).await.parts[0].files >= 3);
+    let late = message(&open, "late", "too late");
+    admin.customer().send(late).await.unwrap();
     let backup = newest_backup(&env, &dev.nodes()[0]).await;
     dev.shutdown().await;
 
@@ -145,7 +163,7 @@ async fn restored_cluster_has_the_archive_and_the_files_and_refuses_old_nodes() 
         join(&env, &node, 0, "sha-new").await.unwrap(),
         join(&env, &node, 2, "iad-new").await.unwrap(),
     ];
-    // The remaining conversations are archived, and the file gets its second copy.
+    // The remaining conversations are archived, and the files get their second copies.
     sleep(SEAL_WAIT).await;
     status_until(&env, &node, is_fully_replicated).await;
     node.kill().await;
@@ -161,15 +179,12 @@ async fn restored_cluster_has_the_archive_and_the_files_and_refuses_old_nodes() 
         .await
         .unwrap()
         .conversations;
-    assert_eq!(
-        found
-            .iter()
-            .filter(|it| closed.contains(&it.conversation_id))
-            .count(),
-        3
-    );
+    let ids = found.iter().map(|it| &it.conversation_id);
+    assert_eq!(ids.filter(|id| closed.contains(id)).count(), 3);
     let path = admin.call(download).await.unwrap().path;
-    assert!(transfer(&env, &address, ("GET", &path), Bytes::new()).await == picture);
+    for (path, bytes) in [(path, picture), image] {
+        assert!(transfer(&env, &address, ("GET", &path), Bytes::new()).await == bytes);
+    }
     for other in others {
         other.kill().await;
     }

@@ -12,7 +12,9 @@ use tickets::v1::{
     UpdateTicketRequest,
 };
 use tokio::time::{sleep, timeout};
+use wallboard::v1::{GetWallboardRequest, NamedFigures};
 
+use crate::channel_failover::until;
 use crate::conversations::{WAIT, addresses_leader_last, client_of, formed, open_conversation};
 
 async fn ended_conversation(client: &Client) -> String {
@@ -36,6 +38,24 @@ async fn answer(client: &Client, id: &str, score: u32, comment: &str) {
         }),
     };
     client.call(request).await.unwrap();
+}
+
+/// Asserts that the wallboard counts exactly one score, in the total, in a site and in a queue.
+async fn assert_only_score_on_wallboard(client: &Client, score: u32) {
+    let rated = async || {
+        let board = client.call(GetWallboardRequest {}).await.ok()?;
+        (board.total?.ratings > 0).then_some(board)
+    };
+    let board = until("the score reaches the wallboard", rated).await;
+    let total = board.total.unwrap();
+    assert_eq!(
+        (total.ratings, total.csat_hundredths),
+        (1, Some(score * 100))
+    );
+    let ratings = |row: &NamedFigures| row.figures.unwrap().ratings;
+    for rows in [board.sites, board.queues] {
+        assert_eq!(rows.iter().map(ratings).sum::<u64>(), 1, "{rows:?}");
+    }
 }
 
 /// Waits until the only survey has a follow-up ticket that contains `text`, and returns its ID.
@@ -77,6 +97,7 @@ async fn bad_score_has_one_follow_up_with_the_late_comment_after_the_leader_stop
     };
     let found = client.call(get).await.unwrap().conversation.unwrap();
     assert_eq!(found.score, 1);
+    assert_only_score_on_wallboard(&client, 1).await;
     dev.shutdown().await;
 }
 
@@ -118,6 +139,7 @@ async fn resolved_ticket_has_a_survey_in_its_customers_language() {
     let survey = &listed.surveys[0];
     assert!(survey.about_ticket);
     assert_eq!((&*survey.customer_name, &*survey.language), ("Ann", "de"));
+    assert_only_score_on_wallboard(&client, 5).await;
     dev.shutdown().await;
 }
 
@@ -128,6 +150,7 @@ pub(crate) async fn assert_accepts_late_additions(client: &Client, id: &str) {
     answer(client, id, 2, "Too slow").await;
     let found = timeout(Duration::from_secs(5), follow_up_with(client, "Too slow"));
     found.await.expect("the follow-up is created within 5 s");
+    assert_only_score_on_wallboard(client, 2).await;
     let tag = TagConversationRequest {
         conversation_id: conversation_id.clone(),
         add: vec!["refund".to_owned()],

@@ -20,6 +20,19 @@ pub(super) fn label(value: impl std::fmt::Debug) -> String {
     words.trim_start().to_owned()
 }
 
+/// Formats an amount in a currency's minor unit, as ISO 4217 defines it, such as `40.00 USD`.
+pub(super) fn money(amount_minor: u64, currency: &str) -> String {
+    let digits = match currency {
+        "BIF" | "CLP" | "DJF" | "GNF" | "ISK" | "JPY" | "KMF" | "KRW" | "PYG" | "RWF" | "UGX"
+        | "VND" | "VUV" | "XAF" | "XOF" | "XPF" => return format!("{amount_minor} {currency}"),
+        "BHD" | "IQD" | "JOD" | "KWD" | "LYD" | "OMR" | "TND" => 3,
+        _ => 2,
+    };
+    let unit = 10_u64.pow(digits as u32);
+    let (whole, fraction) = (amount_minor / unit, amount_minor % unit);
+    format!("{whole}.{fraction:0digits$} {currency}")
+}
+
 fn sla(ticket: &api::Ticket) -> String {
     match &ticket.sla {
         Some(sla) if sla.breached => "missed".to_owned(),
@@ -118,12 +131,8 @@ fn print_details(it: &api::Ticket) {
     );
     rows.extend(std::collections::BTreeMap::from_iter(it.fields.clone()));
     for it in &it.compensations {
-        let value = format!(
-            "{} {} minor units, {}",
-            it.amount_minor,
-            it.currency,
-            label(it.state())
-        );
+        let amount = money(it.amount_minor, &it.currency);
+        let value = format!("{amount}, {}", label(it.state()));
         rows.push((format!("compensation {}", it.number), value));
     }
     for it in &it.follow_ups {

@@ -28,14 +28,15 @@ pub fn dev(args: DevArgs, terminal: Terminal) -> Result<Exit, CliError> {
     result
 }
 
-/// Returns `ANTIPHON_LOG_LEVEL`, or `error` by default, because logs from three nodes would bury
-/// the startup message with the addresses.
+/// Returns `ANTIPHON_LOG_LEVEL`, or by default only errors, because logs from three nodes would
+/// bury the startup message with the addresses. The warnings of bots are included, because nothing
+/// else tells a bot's developer why it failed.
 #[allow(
     clippy::disallowed_methods,
     reason = "the CLI may read environment variables"
 )]
 fn log_level() -> String {
-    std::env::var("ANTIPHON_LOG_LEVEL").unwrap_or_else(|_| "error".to_owned())
+    std::env::var("ANTIPHON_LOG_LEVEL").unwrap_or_else(|_| "error,bots=warn".to_owned())
 }
 
 async fn run(

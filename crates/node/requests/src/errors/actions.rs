@@ -35,6 +35,7 @@ pub fn action_error(error: &CellActionError) -> Refusal {
         CellActionError::Lost { conversation } => {
             refusal(R::ConversationLost, error.to_string()).with("conversation", conversation)
         }
+        CellActionError::Overtaken => refusal(R::Conflict, error.to_string()),
         CellActionError::Stopped => not_leader(None),
     }
 }

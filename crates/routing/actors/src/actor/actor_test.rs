@@ -1,4 +1,4 @@
-//! Tests panic isolation between conversation actors.
+//! Tests panic isolation between conversation actors, and conditional actions.
 //!
 //! A panic in one actor is counted, affects no other conversation, and does not prevent its own
 //! conversation from continuing. Defects in the state machine are tested in `acd`.
@@ -6,11 +6,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use acd::command::{Actor, Command, Open, Send};
+use acd::command::{Actor, Close, Command, Open, Send};
 use acd::reply::CommandResult;
 use testkit::group::LocalGroup;
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 use types::ids::{
     AccountId, Body, CellId, ConversationId, CustomerKey, NodeId, RequestId, RoutingConfigVersion,
     Sequence, SiteId,
@@ -18,6 +18,7 @@ use types::ids::{
 use types::routing_config::VersionedRoutingConfig;
 
 use super::ActorMessage;
+use crate::error::CellActionError;
 use crate::handle::{CellDeps, CellHandle, start_standalone};
 use crate::leader::{ClientEdge, FaultAttribution};
 use crate::stream::StreamEndReason;
@@ -60,8 +61,8 @@ fn message(conversation: ConversationId, id: &str) -> Command {
     })
 }
 
-#[tokio::test(start_paused = true)]
-async fn actor_panic_is_isolated_and_counted() {
+/// Starts a cell, which runs until the second value is dropped.
+async fn serving() -> (CellHandle, (impl Sized, DropGuard)) {
     let (replica, view) = crate::replica::replica(CellId(1));
     let group = Arc::new(LocalGroup::new(replica));
     let config = codec::routing_toml::parse(codec::routing_toml::SAMPLE)
@@ -70,7 +71,7 @@ async fn actor_panic_is_isolated_and_counted() {
         version: RoutingConfigVersion(1),
         config: Arc::new(config),
     };
-    let (_config_sender, newest) = watch::channel(Some(config));
+    let (config_sender, newest) = watch::channel(Some(config));
     let stop = CancellationToken::new().drop_guard();
     let (cell, task) = start_standalone(CellDeps {
         cell: CellId(1),
@@ -88,6 +89,41 @@ async fn actor_panic_is_isolated_and_counted() {
     while !cell.is_serving() || view.with(|cell, _| cell.state().routing_config().is_none()) {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
+    (cell, (config_sender, stop))
+}
+
+#[tokio::test(start_paused = true)]
+async fn conditional_close_is_refused_until_the_customers_message_is_read() {
+    let (cell, _running) = serving().await;
+    let conversation = opened(&cell, "anna").await;
+    let close = |read| {
+        let close = Command::Close(Close {
+            conversation,
+            request_id: RequestId::new("close").expect("well formed"),
+            by: Actor::Customer,
+            reason: String::new(),
+            wrap_up: false,
+        });
+        cell.unless_unread_after(read).submit(close)
+    };
+    let last = || {
+        let last = |cell: &acd::Cell| crate::event_targets::last_sequence(cell, conversation);
+        cell.view().with(|cell, _| last(cell)).expect("it exists")
+    };
+    let first = cell.execute(message(conversation, "first")).await;
+    let read = first.map(|_| last()).expect("sent");
+
+    let in_flight = cell.submit(message(conversation, "second"));
+    assert_eq!(close(read).await, Err(CellActionError::Overtaken));
+    in_flight.await.expect("sent");
+    assert_eq!(close(read).await, Err(CellActionError::Overtaken));
+    close(last()).await.expect("everything was read");
+}
+
+#[tokio::test(start_paused = true)]
+async fn actor_panic_is_isolated_and_counted() {
+    let (cell, _running) = serving().await;
+    let view = cell.view();
     let (broken, other) = (opened(&cell, "anna").await, opened(&cell, "bert").await);
     let mut lost = cell
         .attach(broken, Sequence(0), true, EDGE)

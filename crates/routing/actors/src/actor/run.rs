@@ -257,10 +257,16 @@ impl ConversationActor {
     fn handle_message(&mut self, message: ActorMessage) {
         match message {
             ActorMessage::Execute {
+                read_sequence: Some(read),
+                answer,
+                ..
+            } if self.may_have_unread(read) => drop(answer.send(Err(CellActionError::Overtaken))),
+            ActorMessage::Execute {
                 command,
                 txn,
                 trace,
                 answer,
+                ..
             } => self.execute(*command, txn, trace, answer),
             ActorMessage::Attach {
                 cursor,
@@ -285,6 +291,14 @@ impl ConversationActor {
             #[cfg(test)]
             ActorMessage::Panic => panic!("injected panic"),
         }
+    }
+
+    /// Returns true if a customer's message may follow the item `read`. This actor proposes all of
+    /// them, so the state is complete when it has no proposal in flight.
+    fn may_have_unread(&self, read: Sequence) -> bool {
+        let (view, id) = (&self.core.view, self.id);
+        !self.proposals.is_empty()
+            || view.with(|cell, _| event_targets::has_customer_message_after(cell, id, read))
     }
 
     fn execute(

@@ -3,11 +3,11 @@
 use proto_api::v1::Refusal;
 use records::Record;
 
+use crate::Snapshot;
+
 /// The searchable content of one record.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SearchDocument {
-    /// The ID that a hit reports. Several records can share one, as a ticket and its comments do.
-    pub result_id: String,
     /// Text that weighs more than `text`. May be empty.
     pub title: String,
     /// The other text.
@@ -16,16 +16,17 @@ pub struct SearchDocument {
     pub filters: Vec<String>,
 }
 
-/// Declares record kinds whose records in every cell form one index.
+/// Declares a record kind whose records in each cell form one index.
 pub trait SearchSource: Send + Sync {
     /// Returns the index's name, such as `tickets`.
     fn index(&self) -> &'static str;
 
-    /// Returns the record kinds.
-    fn kinds(&self) -> &'static [&'static str];
+    /// Returns the record kind.
+    fn kind(&self) -> &'static str;
 
-    /// Returns a record's content, or `None` to leave it out.
-    fn document(&self, record: &Record) -> Option<SearchDocument>;
+    /// Returns a record's content, or `None` to leave it out. The content may include other
+    /// `records` of the cell, but it is read again only when `record` changes.
+    fn document(&self, records: &Snapshot, record: &Record) -> Option<SearchDocument>;
 }
 
 /// A search of one index in one cell.
@@ -35,7 +36,8 @@ pub struct SearchQuery {
     pub index: String,
     /// The words, all of which one document must contain.
     pub text: String,
-    /// A document must have at least one term of each list.
+    /// A document must meet at least one condition of each list. A condition is a term that it must
+    /// have, or `!` followed by a term that it must not have.
     pub filters: Vec<Vec<String>>,
     /// The maximum number of hits, at most 1,000.
     pub limit: usize,
@@ -44,7 +46,7 @@ pub struct SearchQuery {
 /// One result of a search.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct SearchHit {
-    /// The document's [`SearchDocument::result_id`].
+    /// The record's ID.
     pub id: String,
     /// The BM25 score.
     pub score: f32,

@@ -1,4 +1,4 @@
-//! How other services create tickets.
+//! How other services create, read and comment on tickets.
 
 use proto_api::v1::Refusal;
 
@@ -35,9 +35,31 @@ pub struct NewTicket {
     pub description: String,
 }
 
-/// Creates tickets.
+/// The part of a ticket that other services use.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct TicketSummary {
+    /// The customer. Both fields are empty for a problem.
+    pub customer: Address,
+    /// The customer's name. May be empty.
+    pub customer_name: String,
+    /// The customer's language tag. May be empty.
+    pub language: String,
+    /// The user name of the assignee. May be empty.
+    pub assignee: String,
+}
+
+/// Acts on tickets without an access check.
 #[async_trait::async_trait]
 pub trait Tickets: Send + Sync {
     /// Creates and dispatches a ticket, and returns its ID. This is idempotent by key.
     async fn create(&self, ticket: &NewTicket) -> Result<String, Refusal>;
+
+    /// Returns a ticket, or `None` if it does not exist.
+    async fn get(&self, id: &str) -> Result<Option<TicketSummary>, Refusal>;
+
+    /// Adds an internal comment. `request_id` is the idempotency key.
+    ///
+    /// # Errors
+    /// Returns `NOT_FOUND` if the ticket does not exist, and `NOT_ALLOWED` if it is closed.
+    async fn comment(&self, request_id: &str, id: &str, text: &str) -> Result<(), Refusal>;
 }

@@ -70,10 +70,94 @@ mod tests {
 
     use super::*;
 
+    /// Questions that resemble a sample question, but that no article answers.
+    const NEAR_MISSES: [&str; 20] = [
+        "How do I change my name?",
+        "How do I change my phone number?",
+        "Can I bring my skis?",
+        "Can I take my stroller on the plane?",
+        "Can I travel with a drone?",
+        "I lost my wallet",
+        "I forgot my headphones",
+        "How do I cancel my insurance?",
+        "How do I reset my PIN?",
+        "How do I choose a movie?",
+        "I need a wheelchair for my booking",
+        "Where do I get my frequent flyer card?",
+        "What documents does my baby need?",
+        "My screen was damaged",
+        "How long does security take?",
+        "Can I pay for my flight in installments?",
+        "How do I close my account?",
+        "Can I reserve a rental car?",
+        "如何修改手机号？",
+        "我的钱包丢了",
+    ];
+    /// Questions with the slug of their article.
+    const PARAPHRASES: [(&str, &str); 20] = [
+        ("I have to reschedule my flight", "change-flight"),
+        ("What does it cost to change my booking?", "change-flight"),
+        ("Could you put me on an earlier flight?", "change-flight"),
+        ("My luggage has gone missing", "lost-baggage"),
+        ("One of my bags did not arrive in Shanghai", "lost-baggage"),
+        (
+            "What is the weight limit for hand luggage?",
+            "baggage-allowance",
+        ),
+        ("I want to buy an extra bag", "baggage-allowance"),
+        ("I can't check in online", "check-in"),
+        ("Must I print the boarding pass?", "check-in"),
+        ("Our plane is delayed, what now?", "flight-delay"),
+        (
+            "Am I entitled to compensation for the delay?",
+            "flight-delay",
+        ),
+        ("Where do I find my invoice?", "invoice"),
+        ("May I bring a small dog on board?", "pets"),
+        ("Is my cat allowed in the cabin?", "pets"),
+        ("Please refund my ticket", "refund"),
+        ("How many days until I get my money back?", "refund"),
+        ("I am locked out of my account", "reset-password"),
+        ("We would like to sit together on the flight", "seats"),
+        ("我想申请退款", "refund"),
+        ("密码忘记了，登录不了", "reset-password"),
+    ];
+
+    fn catalog() -> Catalog {
+        let articles = documents().unwrap().into_iter();
+        Catalog::new(articles.map(|it| (it.id(), it.content))).unwrap()
+    }
+
+    /// Returns the ID of the article that the bot answers with at its default threshold.
+    fn answer(catalog: &Catalog, text: &str) -> Option<String> {
+        let search = Search {
+            text: text.to_owned(),
+            limit: 1,
+            ..Search::default()
+        };
+        let found = catalog.search(&search).unwrap();
+        let answer = found.iter().find(|it| it.confidence_percent >= 75);
+        answer.map(|it| it.article_id().to_owned())
+    }
+
+    #[test]
+    fn near_misses_are_rarely_answered_and_paraphrases_usually() {
+        let catalog = catalog();
+        let is_answered = |text: &&str| answer(&catalog, text).is_some();
+        let wrong = Vec::from_iter(NEAR_MISSES.into_iter().filter(is_answered));
+        let is_missed = |(text, slug): &(&str, &str)| {
+            answer(&catalog, text).is_none_or(|id| !id.starts_with(slug))
+        };
+        let missed = Vec::from_iter(PARAPHRASES.into_iter().filter(is_missed));
+        assert!(
+            wrong.len() <= 4 && missed.len() <= 6,
+            "{wrong:?} {missed:?}"
+        );
+    }
+
     #[test]
     fn samples_answer_paraphrases_and_not_other_subjects() {
-        let articles = documents().unwrap().into_iter();
-        let catalog = Catalog::new(articles.map(|it| (it.id(), it.content))).unwrap();
+        let catalog = catalog();
         for (text, expected) in [
             (
                 "can I change the date of my flight",
@@ -84,15 +168,9 @@ mod tests {
             ("Mein Koffer ist nicht angekommen", Some("lost-baggage.de")),
             ("do I need a visa for Japan", None),
             ("今天天气怎么样", None),
+            ("How do I change my name?", None),
         ] {
-            let search = Search {
-                text: text.to_owned(),
-                limit: 1,
-                ..Search::default()
-            };
-            let found = catalog.search(&search).unwrap();
-            let answer = found.iter().find(|it| it.confidence_percent >= 75);
-            assert_eq!(answer.map(|it| it.article_id()), expected, "{text}");
+            assert_eq!(answer(&catalog, text).as_deref(), expected, "{text}");
         }
     }
 }

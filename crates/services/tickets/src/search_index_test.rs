@@ -1,0 +1,171 @@
+//! Tests that a search selects the same tickets as a list, with a fake index that does not rank.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use proto_api::v1::{Principal, Refusal};
+use service_kit::{
+    Entity as _, Search, SearchHit, SearchQuery, SearchSource as _, Snapshot, Transaction,
+};
+
+use crate::Shared;
+use crate::fixture_test::{FELIX, Fixture, GRACE, staff};
+use crate::list::Selection;
+use crate::model::{ID_NUMBERS, format_id};
+use crate::service_test::{comment, list};
+use crate::stored::TicketRecord;
+use crate::v1::*;
+
+struct Index(Shared);
+
+#[async_trait::async_trait]
+impl Search for Index {
+    async fn query(&self, cell: u32, query: &SearchQuery) -> Result<Vec<SearchHit>, Refusal> {
+        let records = Snapshot(self.0.context.store.replica(cell).unwrap().records());
+        let found = records.0.of_kind(TicketRecord::KIND).filter(|record| {
+            let it = self.0.document(&records, record).unwrap();
+            let holds = |condition: &String| match condition.strip_prefix('!') {
+                Some(term) => !it.filters.iter().any(|it| it == term),
+                None => it.filters.contains(condition),
+            };
+            let has = |word| it.title.contains(word) || it.text.contains(word);
+            query.text.split(' ').all(has) && query.filters.iter().all(|it| it.iter().any(holds))
+        });
+        let hit = |record: &Arc<records::Record>| SearchHit {
+            id: record.key.id().to_owned(),
+            score: 1.0,
+        };
+        Ok(found.take(query.limit).map(hit).collect())
+    }
+}
+
+fn with_index() -> (Fixture, Arc<dyn Search>) {
+    let it = Fixture::start();
+    let index: Arc<dyn Search> = Arc::new(Index(it.service.clone()));
+    it.service.context.links.search.set(&index);
+    (it, index)
+}
+
+/// Stores tickets with random values in every field that a filter or a right depends on.
+async fn fill(it: &Fixture) -> Vec<TicketRecord> {
+    let random = &it.service.context.env.random;
+    let pick = |values: &[&str]| values[random.below(values.len() as u64) as usize].to_owned();
+    let record = |number| TicketRecord {
+        ticket: Some(Ticket {
+            ticket_id: format_id(1, ID_NUMBERS.start + number),
+            subject: "bag".to_owned(),
+            account: pick(&["web-us", "mail-de", "removed"]),
+            customer: pick(&["ann", "bob"]),
+            customer_level: pick(&["", "gold"]),
+            department: pick(&["support", "legal", "removed"]),
+            r#type: pick(&["refund", "question"]),
+            queue: pick(&["", "sales", "billing"]),
+            site: pick(&["", "iad", "fra"]),
+            assignee: pick(&["", "", GRACE, "sam"]),
+            tags: vec![pick(&["storm", "strike"])],
+            problem_id: pick(&["", "T1-5"]),
+            problem: random.below(2) == 0,
+            status: 1 + random.below(2) as i32,
+            priority: 1 + random.below(2) as i32,
+            source: [TicketSource::Survey, TicketSource::Bot][random.below(2) as usize].into(),
+            tier: 1 + random.below(2) as u32,
+            compensations: vec![Compensation {
+                state: 1 + random.below(3) as i32,
+                ..Default::default()
+            }],
+            sla: Some(TicketSla {
+                breached: random.below(2) == 0,
+                due_wall_ms: random.below(2),
+                ..Default::default()
+            }),
+            ..Ticket::default()
+        }),
+        involved: vec![pick(&["", "", FELIX])],
+        ..TicketRecord::default()
+    };
+    let (records, mut writes) = (Vec::from_iter((0..120).map(record)), Transaction::default());
+    for record in &records {
+        writes.put(record);
+    }
+    it.service.context.store.commit(1, writes).await.unwrap();
+    records
+}
+
+const FILTERS: [fn(&mut TicketFilter, &mut TicketConditions); 17] = [
+    |_, it| it.statuses = vec![2],
+    |_, it| it.priorities = vec![2],
+    |_, it| it.types = list(&["refund"]),
+    |_, it| it.departments = list(&["legal", "support"]),
+    |_, it| it.customer_levels = list(&["gold"]),
+    |_, it| it.accounts = list(&["web-us"]),
+    |_, it| it.sources = vec![TicketSource::Bot.into()],
+    |_, it| it.tags = list(&["storm"]),
+    |it, _| it.assignee = Some(String::new()),
+    |it, _| it.mine = true,
+    |it, _| (it.account, it.customer) = ("web-us".to_owned(), "ann".to_owned()),
+    |it, _| it.problem_id = "T1-5".to_owned(),
+    |it, _| it.problems = true,
+    |it, _| it.breached = true,
+    |it, _| it.escalated = true,
+    |it, _| it.awaiting_approval = true,
+    |it, _| it.by_due_time = true,
+];
+
+#[tokio::test(start_paused = true)]
+async fn index_applies_every_filter_and_right_before_the_limit() {
+    let (it, _index) = with_index();
+    let (records, mut policy) = (fill(&it).await, it.service.policy().unwrap());
+    policy.settings.departments.push(Department {
+        key: "legal".to_owned(),
+        private: true,
+        members: list(&[GRACE, "sue"]),
+        ..Default::default()
+    });
+    let limited = |name, queues, sites| Principal {
+        queues: list(queues),
+        sites: list(sites),
+        ..staff(name)
+    };
+    let callers = [
+        staff(GRACE),
+        staff(FELIX),
+        limited("sam", &["sales"], &["iad"]),
+        limited("sue", &["sales"], &[]),
+        limited("sue", &[], &["fra"]),
+    ];
+    let mut cases = Vec::from_iter(callers.map(|caller| (caller, TicketFilter::default())));
+    for change in FILTERS {
+        let (mut filter, mut conditions) = Default::default();
+        change(&mut filter, &mut conditions);
+        let conditions = Some(conditions);
+        cases.push((
+            staff("sam"),
+            TicketFilter {
+                conditions,
+                ..filter
+            },
+        ));
+    }
+    for (caller, mut filter) in cases {
+        filter.query = "bag".to_owned();
+        let selection = Selection::new(&it.service, &policy, &caller, filter.clone());
+        let wanted = records.iter().filter(|it| selection.contains(it));
+        let wanted = BTreeSet::from_iter(wanted.map(TicketRecord::id));
+        assert!((1..records.len()).contains(&wanted.len()), "{filter:?}");
+        // Any hit that is not wanted displaces one that is.
+        let found = selection.search(1, wanted.len()).await.unwrap();
+        let found = BTreeSet::from_iter(found.iter().map(|it| it.1.id()));
+        assert_eq!(found, wanted, "{caller:?}, {filter:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn words_can_be_in_the_subject_and_in_different_comments() {
+    let (it, _index) = with_index();
+    let id = it.create(|it| it.description = comment("blue", true)).await;
+    let commented = it.update(&id, |it| it.comment = comment("Lisbon", false));
+    commented.await.unwrap();
+    let mut request = ListTicketsRequest::default();
+    request.filter.get_or_insert_default().query = "bag blue Lisbon".to_owned();
+    assert_eq!(it.call(GRACE, request).await.unwrap().tickets.len(), 1);
+}
