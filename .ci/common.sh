@@ -29,10 +29,16 @@ require() {
     "${apt[@]}" update -qq && "${apt[@]}" install -y -qq --no-install-recommends "$@"
 }
 
-# Builds every test and binary. `--tests` selects the same features as `cargo test --workspace`, which then
-# compiles nothing.
+# Runs a cargo command with clippy as the compiler of the workspace's crates. One pass then builds and lints them,
+# where `cargo clippy` would analyze every crate and dependency a second time.
+with_clippy() {
+    RUSTC_WORKSPACE_WRAPPER="$PWD/.ci/clippy" "$@"
+}
+
+# Builds and lints every test, example and binary. `--tests` selects the same features as `cargo test --workspace`,
+# which then compiles nothing.
 build() {
-    cargo build --workspace --bins --tests --locked
+    with_clippy cargo build --workspace --bins --tests --examples --locked
 }
 
 # Runs the short version of each named chaos scenario against real processes. Requires `build`.
