@@ -9,7 +9,7 @@ use std::sync::Arc;
 use cell_handlers::StaffScope;
 use proto_api::v1::{ListShiftsRequest, ListShiftsResponse, ShiftView};
 use requests::limits;
-use router::parse_hours;
+use router::{AgentPlans, parse_hours};
 use schedule::{Hours, Roster, ScheduleWarning, ShiftStatus, WorkingTimeLimits};
 use types::ids::AgentId;
 use types::routing_config::{AgentProfile, Pool, RoutingConfig, VersionedRoutingConfig};
@@ -47,16 +47,18 @@ pub(crate) fn warnings(config: &RoutingConfig, now_ms: u64) -> Vec<String> {
     all_warnings.take(WARNINGS_MAX).collect()
 }
 
-/// Returns one page of the agents who have a shift or are in the reserve workforce pool, with
-/// whether each is on duty.
+/// Returns one page of the agents who have a shift or a published schedule, or are in the reserve
+/// workforce pool, with whether each is on duty.
 pub(crate) fn shifts(
     of: &VersionedRoutingConfig,
+    plans: &AgentPlans,
     request: &ListShiftsRequest,
     scope: &StaffScope,
 ) -> ListShiftsResponse {
     let roster = router::roster(&of.config);
     let mut listed = of.config.agents.iter().filter(|(name, profile)| {
-        let is_planned = profile.shift.is_some() || profile.pool == Pool::Reserve;
+        let is_planned =
+            profile.shift.is_some() || plans.has_schedule(name) || profile.pool == Pool::Reserve;
         let matches_site = request.site.is_empty() || profile.site.as_str() == request.site;
         is_planned
             && matches_site
@@ -65,7 +67,8 @@ pub(crate) fn shifts(
     });
     let size = limits::AGENTS_PAGE.size(request.page_size);
     let page = listed.by_ref().take(size);
-    let page = page.map(|(name, profile)| shift(&roster, (name, profile), request.at_wall_ms));
+    let page =
+        page.map(|(name, profile)| shift((&roster, plans), (name, profile), request.at_wall_ms));
     let shifts: Vec<ShiftView> = page.collect();
     let last = shifts.last().filter(|_| listed.next().is_some());
     ListShiftsResponse {
@@ -77,11 +80,11 @@ pub(crate) fn shifts(
 }
 
 fn shift(
-    roster: &Roster<AgentId>,
+    (roster, plans): (&Roster<AgentId>, &AgentPlans),
     (name, profile): (&AgentId, &AgentProfile),
     at_ms: u64,
 ) -> ShiftView {
-    let (on_shift, changes_ms) = match roster.shift_status(name, at_ms) {
+    let (on_shift, changes_ms) = match plans.shift_status(roster, name, at_ms) {
         ShiftStatus::On { until_ms } => (true, until_ms),
         ShiftStatus::Off { next_ms } => (false, next_ms),
         ShiftStatus::Unscheduled => (false, None),
@@ -101,7 +104,7 @@ fn shift(
         next_change_wall_ms: changes_ms.unwrap_or(0),
         reserve,
         rested_ms: may_be_called
-            .then(|| roster.ms_since_last_shift(name, at_ms))
+            .then(|| plans.ms_since_last_shift(roster, name, at_ms))
             .flatten(),
     }
 }
@@ -198,7 +201,12 @@ mod tests {
                 page_size,
                 ..ListShiftsRequest::default()
             };
-            shifts(&config, &request, &StaffScope::default())
+            shifts(
+                &config,
+                &AgentPlans::default(),
+                &request,
+                &StaffScope::default(),
+            )
         };
         let (evening, morning) = (at(20, 0), at(8, 1));
         let shown = evening.shifts;

@@ -9,12 +9,19 @@ mod backup;
 pub(crate) mod bot;
 mod callback;
 mod channel;
+pub(crate) mod coaching;
 mod credentials;
 mod customer;
 mod desk;
+pub(crate) mod forecast;
 mod hotline;
 mod incident;
+pub(crate) mod intraday;
 pub(crate) mod knowledge;
+pub(crate) mod quality;
+pub(crate) mod region;
+pub(crate) mod report;
+pub(crate) mod schedule;
 pub(crate) mod search;
 pub(crate) mod survey;
 pub(crate) mod ticket;
@@ -33,6 +40,7 @@ pub(crate) use self::channel::{
     ChannelAccountArgs, ChannelCommand, ChannelRejectedArgs, ChannelSetArgs, DeliveryTargetArgs,
 };
 pub use self::channel::{ChannelArgs, DeliveryCommand};
+pub use self::coaching::CoachingArgs;
 pub use self::credentials::{ApiKeyArgs, SecretArgs, UserArgs};
 pub(crate) use self::credentials::{
     ApiKeyCommand, NameArgs, PasswordArgs, RightsArgs, RoleArg, SecretCommand, TotpCommand,
@@ -42,6 +50,7 @@ pub use self::customer::CustomerArgs;
 pub(crate) use self::customer::{CrmArgs, CustomerCommand, DetailsArgs, IdentityArg};
 pub use self::desk::{CannedReplyArgs, NoteArgs, TagArgs, TeamChatArgs};
 pub(crate) use self::desk::{CannedReplyCommand, TeamChatCommand};
+pub use self::forecast::ForecastArgs;
 pub use self::hotline::HotlineArgs;
 pub(crate) use self::hotline::{HotlineCommand, HotlineSetArgs};
 pub use self::incident::{IncidentArgs, PlaybookArgs};
@@ -49,7 +58,12 @@ pub(crate) use self::incident::{
     IncidentCommand, IncidentDetailsArgs, IncidentKindArg, IncidentReadArgs, IncidentWriteArgs,
     PlaybookCommand, PlaybookSetArgs, SeverityArg,
 };
+pub use self::intraday::IntradayArgs;
 pub use self::knowledge::KnowledgeArgs;
+pub use self::quality::QualityArgs;
+pub use self::region::RegionArgs;
+pub use self::report::HistoricalReportArgs;
+pub use self::schedule::ScheduleArgs;
 pub use self::search::SearchArgs;
 pub use self::survey::SurveyArgs;
 pub use self::ticket::TicketArgs;

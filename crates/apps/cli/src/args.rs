@@ -49,8 +49,8 @@ pub use supervisor::{
     TransferArgs,
 };
 pub use tools::{
-    CompletionArgs, ConfigArgs, ConfigCommand, HistoricalReportArgs, LogArgs, LogCommand, ManArgs,
-    ReportByArg, ReportOutput, SupportBundleArgs, WhatifArgs,
+    CompletionArgs, ConfigArgs, ConfigCommand, LogArgs, LogCommand, ManArgs, SupportBundleArgs,
+    WhatifArgs,
 };
 
 /// An open-source, multi-region contact center server.
@@ -142,6 +142,18 @@ pub enum Command {
     Agent(AgentArgs),
     /// Show agent shifts and which reserve agents can be called in.
     Shift(ShiftArgs),
+    /// Forecast volume and handle time, and compute how many agents are needed.
+    Forecast(cli_services::args::ForecastArgs),
+    /// Describe customer regions, and show how patient their customers are.
+    Region(cli_services::args::RegionArgs),
+    /// Generate, edit and publish schedules.
+    Schedule(cli_services::args::ScheduleArgs),
+    /// Handle time off, swaps, overtime and reserves, and show adherence.
+    Intraday(cli_services::args::IntradayArgs),
+    /// Review conversations with scorecard forms.
+    Quality(cli_services::args::QualityArgs),
+    /// Show agent scorecards, assign training and limit workloads.
+    Coaching(cli_services::args::CoachingArgs),
     /// Inspect, search, transfer and close conversations.
     Conversation(ConversationArgs),
     /// Manage customer profiles, and export or erase a customer's data.
@@ -201,13 +213,12 @@ pub enum Command {
     /// Simulate past traffic with a different routing configuration.
     ///
     /// Replays a past period through the real ACD with the same customers, agents, accept delays
-    /// and handle times. Reads a node's Raft log and its journal of older log entries, and changes
-    /// nothing.
+    /// and handle times. Reads a node's Raft log and journal, or a backup, and changes nothing.
     Whatif(WhatifArgs),
-    /// Show historical reports by queue, site, agent, channel, topic or attribute.
+    /// Show historical reports about conversations, tickets and agents, or send them by email.
     ///
-    /// Each conversation counts toward the UTC day on which it ended.
-    Report(HistoricalReportArgs),
+    /// A conversation counts once it has ended, toward the interval in which it was opened.
+    Report(cli_services::args::HistoricalReportArgs),
     /// Show or export the audit log: who signed in, and who changed or read what.
     Audit(AuditArgs),
     /// Collect diagnostics from the whole cluster into one file.
@@ -629,6 +640,7 @@ mod tests {
         let expected = "dev init serve join token bootstrap-secret backup upgrade key recover \
          login logout whoami context user \
          api-key secret status verify preflight routing intents wallboard queue agent shift \
+         forecast region schedule intraday quality coaching \
          conversation customer ticket knowledge bot assist survey search \
          canned-reply attachment team-chat site node spool layout drill incident playbook cell replay widget channel hotline callback webhook event config \
          log whatif report audit support-bundle completion man version";

@@ -5,7 +5,7 @@
 //! other modules.
 
 mod admin_token;
-mod backups;
+pub mod backups;
 mod bootstrap_secret;
 mod demo;
 mod dev;

@@ -29,7 +29,6 @@ mod queue;
 #[cfg(test)]
 mod reference_test;
 mod replay;
-mod report;
 mod routing;
 mod shift;
 mod site;
@@ -190,6 +189,12 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
         Command::Assist(args) => cli_services::assist::run(args).await,
         Command::Survey(args) => cli_services::survey::run(args).await,
         Command::Search(args) => cli_services::search::run(args).await,
+        Command::Forecast(args) => cli_services::forecast::run(args).await,
+        Command::Region(args) => cli_services::region::run(args).await,
+        Command::Schedule(args) => cli_services::schedule::run(args).await,
+        Command::Intraday(args) => cli_services::intraday::run(args).await,
+        Command::Quality(args) => cli_services::quality::run(args).await,
+        Command::Coaching(args) => cli_services::coaching::run(args).await,
         Command::CannedReply(args) => canned_reply::run(args).await,
         Command::TeamChat(args) => team_chat::run(args).await,
         Command::Wallboard(args) => wallboard::run(args).await,
@@ -201,7 +206,7 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
         Command::Event(args) => event::run(args).await,
         Command::Log(args) => log::run(args).await,
         Command::Audit(args) => audit::run(args).await,
-        Command::Report(args) => report::run(args).await,
+        Command::Report(args) => cli_services::report::run(args).await,
         Command::SupportBundle(args) => support_bundle::run(args).await,
         Command::Key(args) => match args.command {
             args::KeyCommand::Rotate(args) => keys::rotate(&args).await,

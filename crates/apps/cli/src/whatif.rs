@@ -1,9 +1,13 @@
 //! `antiphon whatif`: simulates past traffic under a different routing configuration.
 //!
-//! The command gives a result only if the data passes the checks of `verify` and includes every
-//! cell. It also simulates the original configuration, which shows how closely the simulation
+//! The command gives a result only if the data passes the checks of `verify` or of the backup's
+//! reader, and includes every cell.
+//!
+//! It also simulates the original configuration, which shows how closely the simulation
 //! matches the actual history. The `verify` crate reads the data directories, and the `whatif`
 //! crate runs the simulation.
+
+mod html;
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -23,15 +27,36 @@ use server::{DataDirectory, VerifyError};
 use whatif::analysis::{
     QueueResults, RunSummary, WhatIfError, WhatIfReport, analyze_with_progress, routing_config,
 };
-use whatif::recording::{CoverageError, Recorder, ReplayedDecisions, assign_cells_to_directories};
+use whatif::recording::{
+    BackupRecorder, CoverageError, Recorder, ReplayedDecisions, assign_cells_to_directories,
+};
 use whatif::simulator::CellLatency;
 
-use crate::args::WhatifArgs;
+use crate::args::{SourceArgs, StoredBackupArgs, WhatifArgs};
 use crate::queue::format_service_level;
 use crate::{local, verify};
 
 /// One hour in milliseconds. Progress is reported once for each hour of recorded history.
 const HOUR_MS: u64 = 3_600_000;
+/// The headline above the differences between the baseline and the actual history.
+const UNRELIABLE: &str =
+    "the unchanged replay is far from what really happened, so do not rely on this comparison";
+const UNRELIABLE_HINT: &str = "a period without configuration changes or outages, and --round-trip-ms with the real latency between the sites";
+
+type CellFormatter = fn(&RunSummary) -> String;
+/// The measures of a whole run, in all output formats for people.
+const SUMMARY_ROWS: [(&str, CellFormatter); 8] = [
+    ("served", |stats| format_number(stats.served)),
+    ("abandoned", abandoned),
+    ("refused", |stats| format_number(stats.refused)),
+    ("mean wait", |stats| format_clock(stats.mean_wait_ms)),
+    ("p80 wait", |stats| format_clock(stats.p80_wait_ms)),
+    ("overtaken", |stats| format_number(stats.overtaken)),
+    ("served by another site", |stats| {
+        format_number(stats.served_remotely)
+    }),
+    ("load fairness", |stats| format!("{:.3}", stats.fairness)),
+];
 
 pub fn run(args: &WhatifArgs, terminal: Terminal) -> Result<Exit, CliError> {
     let text = std::fs::read_to_string(&args.routing).map_err(|error| {
@@ -43,9 +68,14 @@ pub fn run(args: &WhatifArgs, terminal: Terminal) -> Result<Exit, CliError> {
     if to_ms <= args.from {
         return Err(CliError::usage("--to must be later than --from"));
     }
-    let dirs = directories(args)?;
     let progress = ProgressLine::new(terminal.stderr_is_tty);
-    let recorder = read_history(&dirs, args.from..to_ms, args.include_synthetic, &progress)?;
+    let (mut dirs, requested) = (Vec::new(), args.from..to_ms);
+    let recorder = if args.backup.is_empty() {
+        dirs = directories(args)?;
+        read_history(&dirs, requested.clone(), args.include_synthetic, &progress)?
+    } else {
+        read_backup(args, requested.clone())?
+    };
     let round_trip_ms = args.round_trip_ms.into();
     let links = CellLatency {
         round_trip_ms,
@@ -72,10 +102,74 @@ pub fn run(args: &WhatifArgs, terminal: Terminal) -> Result<Exit, CliError> {
         }
         OutputFormat::Table => out!("{}", tables(&answer)),
     }
-    for note in notes(&recorder, &answer, args.from..to_ms) {
+    let mut notes = notes(&recorder, &answer, requested);
+    notes.extend(source_notes(args, &recorder.decisions()));
+    for note in &notes {
         eprintln!("{note}");
     }
+    if args.output == OutputFormat::Json {
+        eprint!("{}", warning(&answer));
+    }
+    if let Some(file) = &args.html {
+        std::fs::write(file, html::render(&answer, &notes))
+            .map_err(|error| CliError::new(format!("cannot write {}: {error}", file.display())))?;
+    }
     Ok(Exit::Ok)
+}
+
+/// Returns the lines that warn of an inaccurate baseline, or nothing if it is accurate.
+fn warning(answer: &WhatIfReport) -> String {
+    match answer.warnings.is_empty() {
+        true => String::new(),
+        false => {
+            let measures = answer.warnings.join("\n  ");
+            format!("\nwarning: {UNRELIABLE}\n  {measures}\ntry: {UNRELIABLE_HINT}\n")
+        }
+    }
+}
+
+/// Returns notes on how far the source of the history can be trusted.
+fn source_notes(args: &WhatifArgs, decisions: &ReplayedDecisions) -> Vec<String> {
+    if !args.backup.is_empty() {
+        let note = "read from a backup: agents' availability is inferred from their conversations, and refused customers are missing";
+        return vec![note.to_owned()];
+    }
+    let offers = format_number(decisions.offers);
+    let mut notes = vec![format!(
+        "{offers} logged offers were recomputed, and all matched"
+    )];
+    notes.extend((decisions.choices > 0).then(|| describe_cell_choices(decisions)));
+    notes
+}
+
+/// Reconstructs the history from a backup, whose archive is extracted into a temporary directory.
+fn read_backup(args: &WhatifArgs, requested: Range<u64>) -> Result<Recorder, CliError> {
+    let stored = StoredBackupArgs {
+        id: args.backup_id.clone(),
+        sources: SourceArgs {
+            from: args.backup.clone(),
+            s3: args.s3.clone(),
+        },
+        recovery_key_file: args.recovery_key_file.clone(),
+    };
+    let recorder = Recorder::new(requested).include_synthetic(args.include_synthetic);
+    let scratch = tempfile::tempdir()?;
+    let production = server::production(Threads::default())?;
+    production.block_on(async {
+        let env = production.env();
+        let backup = local::backups::open(&env, &stored).await?;
+        let cells = server::read_backup_cells(&backup)
+            .await
+            .map_err(local::backups::failure)?;
+        let mut recorder = BackupRecorder::new(recorder, &cells, backup.summary().started_wall_ms);
+        let from_ms = recorder.earliest_close_ms();
+        server::read_backup_archive((&env, scratch.path()), &backup, from_ms, &mut |one| {
+            recorder.observe(one)
+        })
+        .await
+        .map_err(local::backups::failure)?;
+        Ok(recorder.finish())
+    })
 }
 
 /// Returns notes for the user on what the simulation's results cover and what they omit.
@@ -85,18 +179,16 @@ fn notes(recorder: &Recorder, answer: &WhatIfReport, requested: Range<u64>) -> V
         date::format_timestamp(covered.start),
         date::format_timestamp(covered.end),
     );
-    let decisions = recorder.decisions();
-    let offers = format_number(decisions.offers);
-    let mut notes = vec![
-        format!(
-            "{}, {}, {from} to {to} (UTC)",
-            pluralize(answer.customers, "customer", "customers"),
-            pluralize(answer.agents as u64, "agent", "agents"),
-        ),
-        format!("{offers} logged offers were recomputed, and all matched"),
-    ];
-    if decisions.choices > 0 {
-        notes.push(describe_cell_choices(&decisions));
+    let mut notes = vec![format!(
+        "{}, {}, {from} to {to} (UTC)",
+        pluralize(answer.customers, "customer", "customers"),
+        pluralize(answer.agents as u64, "agent", "agents"),
+    )];
+    let (before, after) = (answer.baseline.still_waiting, answer.changed.still_waiting);
+    if before + after > 0 {
+        notes.push(format!(
+            "still waiting when the recording ends, and counted as abandoned: {before} in the baseline, {after} with the new configuration"
+        ));
     }
     if covered.start > requested.start {
         let prefix = "the log and journal of at least one cell start at";
@@ -283,20 +375,7 @@ fn more_data_hint(dirs: &[PathBuf], nodes: &[String]) -> String {
 fn tables(answer: &WhatIfReport) -> String {
     let scenarios = [&answer.actual, &answer.baseline, &answer.changed];
     let mut table = new_table(&["", "ACTUAL>", "BASELINE>", "NEW CONFIG>"]);
-    type CellFormatter = fn(&RunSummary) -> String;
-    let rows: [(&str, CellFormatter); 8] = [
-        ("served", |stats| format_number(stats.served)),
-        ("abandoned", abandoned),
-        ("refused", |stats| format_number(stats.refused)),
-        ("mean wait", |stats| format_clock(stats.mean_wait_ms)),
-        ("p80 wait", |stats| format_clock(stats.p80_wait_ms)),
-        ("overtaken", |stats| format_number(stats.overtaken)),
-        ("served by another site", |stats| {
-            format_number(stats.served_remotely)
-        }),
-        ("load fairness", |stats| format!("{:.3}", stats.fairness)),
-    ];
-    for (name, cell) in rows {
+    for (name, cell) in SUMMARY_ROWS {
         let cells = scenarios.map(cell).into_iter();
         table.add_row([name.to_owned()].into_iter().chain(cells));
     }
@@ -333,7 +412,12 @@ fn tables(answer: &WhatIfReport) -> String {
             .chain(levels);
         queues.add_row(cells.chain(waits));
     }
-    format!("{}\n{}", render_table(&table), render_table(&queues))
+    format!(
+        "{}\n{}{}",
+        render_table(&table),
+        render_table(&queues),
+        warning(answer)
+    )
 }
 
 /// Formats the number of abandoned conversations and the abandonment rate.
@@ -370,15 +454,14 @@ mod tests {
     use super::*;
 
     fn args(config: &std::path::Path, data: &[&str]) -> WhatifArgs {
-        WhatifArgs {
-            include_synthetic: false,
-            routing: PathBuf::from("new.toml"),
-            from: 0,
-            to: None,
-            data: data.iter().map(PathBuf::from).collect(),
-            config: Some(config.to_owned()),
-            round_trip_ms: 100,
-            output: OutputFormat::Table,
+        let line = "antiphon whatif --routing new.toml --from 2026-12-19 --config";
+        let words = line
+            .split(' ')
+            .chain(config.to_str())
+            .chain(data.iter().flat_map(|dir| ["--data", dir]));
+        match <crate::args::Cli as clap::Parser>::parse_from(words).command {
+            crate::args::Command::Whatif(args) => args,
+            _ => panic!("expected the whatif command"),
         }
     }
 
@@ -396,7 +479,7 @@ mod tests {
     }
 
     #[test]
-    fn tables_show_abandonment_and_service_level_per_queue() {
+    fn tables_and_html_show_each_queue_and_the_warnings() {
         let scenario = |abandoned, service_level| {
             let queue = QueueResults {
                 arrived: 100,
@@ -414,7 +497,7 @@ mod tests {
                 ..RunSummary::default()
             }
         };
-        let shown = tables(&WhatIfReport {
+        let report = WhatIfReport {
             customers: 100,
             agents: 2,
             actual: scenario(12, 8_260),
@@ -424,8 +507,25 @@ mod tests {
             handled_by_bots: 0,
             config_changes: 0,
             agents_without_shift: Vec::new(),
-        });
-        for part in ["12 (12.0%)", "3 (3.0%)", "82.6% in 20 s", "95.0%"] {
+            warnings: vec!["service level of <b>".to_owned()],
+        };
+        let page = html::render(&report, &["<script>".to_owned()]);
+        for part in [
+            UNRELIABLE,
+            "of &lt;b&gt;",
+            "&lt;script&gt;",
+            "<td>95.0%</td>",
+        ] {
+            assert!(page.contains(part), "{part}:\n{page}");
+        }
+        let shown = tables(&report);
+        for part in [
+            "12 (12.0%)",
+            "3 (3.0%)",
+            "82.6% in 20 s",
+            "95.0%",
+            UNRELIABLE,
+        ] {
             assert!(shown.contains(part), "{part}:\n{shown}");
         }
     }

@@ -13,7 +13,7 @@ use crate::Console;
 use crate::files::not_found;
 
 /// The screens of the staff console. The page itself interprets the rest of the path.
-const SCREENS: [&str; 14] = [
+const SCREENS: [&str; 19] = [
     "sign-in",
     "setup",
     "desk",
@@ -25,6 +25,11 @@ const SCREENS: [&str; 14] = [
     "surveys",
     "search",
     "wallboard",
+    "reports",
+    "forecast",
+    "schedule",
+    "quality",
+    "coaching",
     "incidents",
     "cluster",
     "settings",

@@ -1,9 +1,12 @@
-//! Connects the `backup` service to the node's replicas, and backups to `bootstrap::restore`.
+//! Connects the `backup` service to the node's replicas, and backups to `bootstrap::restore` and
+//! to offline readers.
 
 use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use acd::Cell;
+use acd::conversation::Conversation;
 use backup::{BackupError, ReplicaState, StoredBackup};
 use bootstrap::restore::{GroupState, RestorePlan, check_empty};
 use cells::CellHost;
@@ -13,13 +16,18 @@ use platform::Env;
 use raft::{GroupHandle, RunningGroup};
 use service_kit::OutboundPause;
 use storage::NodeIdentity;
-use tokio::time::{sleep, timeout};
+use storage::archive::{
+    Archive, ArchiveError, ArchiveOptions, PAGE_RECORDS_MAX, PageRequest, SearchScope,
+};
+use tokio::time::{Instant, sleep, timeout};
 use types::ids::{CellId, MachineVersion};
 use types::routing_config::Residency;
 
 /// How long a replica may take to be exportable, and its archive to be complete.
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(60);
 const EXPORT_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// How long the index of an extracted archive may take to build.
+const INDEX_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 pub(crate) struct LocalReplicas {
     pub(crate) control: GroupHandle<ControlMachine>,
@@ -140,4 +148,74 @@ pub async fn restore(
         identity,
         abandoned_cells,
     })
+}
+
+/// Decodes the state of every cell in a backup, which includes the conversations not yet archived.
+///
+/// # Errors
+/// Fails if a cell's part is missing or damaged.
+pub async fn read_backup_cells(backup: &StoredBackup) -> Result<Vec<Cell>, BackupError> {
+    let mut cells = Vec::new();
+    for cell in backup.cells() {
+        let chunks = backup.state(cell).await?.chunks;
+        cells.push(codec::snapshot::decode_cell(&chunks).map_err(damaged)?);
+    }
+    Ok(cells)
+}
+
+/// Calls `visit` with each archived conversation of a backup that closed at or after `from_wall_ms`.
+/// The backup's files are extracted into the empty directory `scratch`.
+///
+/// # Errors
+/// Fails if a part is missing or damaged, or if the files cannot be written.
+pub async fn read_backup_archive(
+    (env, scratch): (&Env, &Path),
+    backup: &StoredBackup,
+    from_wall_ms: u64,
+    visit: &mut dyn FnMut(&Conversation),
+) -> Result<(), BackupError> {
+    for cell in backup.cells() {
+        backup.extract_files(cell, scratch).await?;
+    }
+    let archive = archive::open(env, scratch, ArchiveOptions::default()).await?;
+    let scanned = scan(&archive, from_wall_ms, visit).await;
+    archive.close().await;
+    scanned
+}
+
+async fn scan(
+    archive: &Archive,
+    from_wall_ms: u64,
+    visit: &mut dyn FnMut(&Conversation),
+) -> Result<(), BackupError> {
+    let scope = SearchScope {
+        cell: None,
+        closed_ms: from_wall_ms..=u64::MAX,
+    };
+    let mut page = PageRequest {
+        after: None,
+        records_max: PAGE_RECORDS_MAX,
+    };
+    let deadline = Instant::now() + INDEX_TIMEOUT;
+    loop {
+        let found = match archive.by_time(scope.clone(), page).await {
+            // A backup has no index. Each lookup waits a while for it to be built.
+            Err(ArchiveError::Rebuilding { .. }) if Instant::now() < deadline => continue,
+            found => found.map_err(io::Error::other)?,
+        };
+        if !found.damaged.is_empty() {
+            return Err(damaged("an archived conversation is unreadable"));
+        }
+        for record in &found.records {
+            visit(&codec::archive::decode(&record.blob).map_err(damaged)?);
+        }
+        page.after = found.next;
+        if page.after.is_none() {
+            return Ok(());
+        }
+    }
+}
+
+fn damaged(error: impl ToString) -> BackupError {
+    BackupError::Damaged(error.to_string())
 }

@@ -250,7 +250,14 @@ fn services(
     });
     let calendar = CalendarClock::new(env.clock.clone());
     let outer = (stop, deps, &calendar);
-    let cells = build_cells(env, storage, control, (&forwarder, &connected_edges), outer);
+    let control_sync = ControlSync::spawn(env, control.group.clone(), stop.clone());
+    let cells = build_cells(
+        env,
+        storage,
+        (control, &control_sync),
+        (&forwarder, &connected_edges),
+        outer,
+    );
     let proposer = Proposer::new(
         Arc::new(control.group.clone()),
         control.state.clone(),
@@ -298,7 +305,7 @@ fn services(
         node_status,
         node_admin,
         spool,
-        control_sync: ControlSync::spawn(env, control.group.clone(), stop.clone()),
+        control_sync,
     })
 }
 
@@ -348,7 +355,7 @@ fn node_admin(
 fn build_cells(
     env: &Env,
     storage: &NodeStorage,
-    control: &ControlPlane,
+    (control, control_sync): (&ControlPlane, &ControlSync),
     (forwarder, connected_edges): (&Forwarder, &ConnectedEdges),
     (stop, deps, calendar): (&CancellationToken, &NodeDeps, &CalendarClock),
 ) -> CellHost {
@@ -363,6 +370,7 @@ fn build_cells(
         forwarder: forwarder.clone(),
         connected_edges: connected_edges.clone(),
         control: control.state.clone(),
+        control_sync: control_sync.clone(),
         routing_config: control.routing_config.clone(),
         interrupted_after_ms: forward::millis(control.profile.election_max()),
         options: storage.group_options.clone(),

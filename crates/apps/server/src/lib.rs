@@ -29,7 +29,7 @@ mod start;
 mod transcripts;
 
 pub use api::edge::check_routing_config_offline;
-pub use backups::{Restored, restore};
+pub use backups::{Restored, read_backup_archive, read_backup_cells, restore};
 pub use bootstrap::data_format::check as check_data_format;
 pub use bootstrap::probe::{PortKind, identify_port};
 pub use bootstrap::recover::{

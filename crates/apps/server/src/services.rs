@@ -74,6 +74,12 @@ pub(crate) async fn start(
     bots::register(context, &mut registry);
     assist::register(context, &mut registry);
     surveys::register(context, &mut registry, staff.clone());
+    reporting::register(context, &mut registry, staff.clone(), replicas.clone());
+    forecasting::register(context, &mut registry);
+    regions::register(context, &mut registry);
+    workforce::register(context, &mut registry, staff.clone());
+    quality::register(context, &mut registry, staff.clone());
+    coaching::register(context, &mut registry);
     search::register(context, &mut registry, replicas);
     incidents::register(context, &mut registry, staff);
     Ok(Services {

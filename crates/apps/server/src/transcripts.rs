@@ -1,4 +1,4 @@
-//! Connects the `search` service to the conversations in the node's replicas and archives.
+//! Connects the `search` and `reporting` services to the node's replicas and archives.
 
 use std::io;
 use std::sync::Arc;
@@ -43,6 +43,17 @@ fn describe(found: Arc<Conversation>) -> Option<search::Conversation> {
         messages.chain(notes).collect()
     });
     Some(search::Conversation { heading, texts })
+}
+
+impl reporting::Placement for LocalReplicas {
+    fn hosts(&self, cell: u32) -> Vec<String> {
+        backup::Replicas::members(self, cell)
+    }
+
+    fn home_site(&self, cell: u32) -> Option<String> {
+        let state = self.state.latest();
+        Some(state.cells.get(&CellId(cell))?.home.to_string())
+    }
 }
 
 #[async_trait::async_trait]

@@ -10,6 +10,7 @@ use serde::Serialize;
 use super::command::{AgentAssignment, AgentStatus, LeaseState};
 use super::hourly_usage::HandledMinute;
 use super::idempotency::IdempotencyRecord;
+use super::limits::ActiveLimits;
 use super::occupancy::OccupancyDay;
 use types::ids::{
     AgentId, CellTime, ChannelId, ConversationId, DeviceId, LogIndex, OfferId, QueueId,
@@ -31,8 +32,8 @@ pub const DETACHED_WRAP_UPS_MAX: usize = 64;
 pub struct Agent {
     /// The ID of the agent.
     pub name: AgentId,
-    /// The agent's profile from the newest routing configuration that lists them, with any
-    /// supervisor reassignment applied.
+    /// The agent's profile from the newest routing configuration that lists them, with
+    /// earned skills and any supervisor reassignment applied.
     pub profile: Arc<AgentProfile>,
     /// The supervisor's reassignment, if any. It lasts until the session ends or a routing
     /// configuration changes the agent.
@@ -99,6 +100,9 @@ pub struct Agent {
     pub departed_placement: Option<LogIndex>,
     /// The agent's wrap-ups for conversations of this cell that they no longer own, oldest first.
     pub wrap_ups: Vec<DetachedWrapUp>,
+    /// The agent's limits and earned skills, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limits: Option<Box<ActiveLimits>>,
 }
 
 /// Wrap-up for a conversation that has left the agent, for example by a transfer. It uses capacity
@@ -156,8 +160,8 @@ pub enum Shift {
     /// The agent has time for another conversation from at least one queue, or has no shift
     /// schedule.
     On,
-    /// The shift ends soon. Current work continues, but the agent gets no new work because it would
-    /// probably not finish in time.
+    /// Current work continues, but the agent gets no new work. The shift ends soon, the agent has a
+    /// scheduled break, or they have reached their daily load limit.
     Ending,
     /// The shift has ended or has not started. The agent's conversations are transferred.
     Over,
@@ -285,6 +289,7 @@ impl Agent {
             deadline: None,
             departed_placement: None,
             wrap_ups: Vec::new(),
+            limits: None,
         }
     }
 

@@ -341,7 +341,7 @@ pub(crate) fn own_spare_capacity(
     load: &Load,
     channel: &ChannelId,
 ) -> u32 {
-    let cost = check_accepts_work(agent, channel)
+    let cost = check_accepts_work(agent, load, channel)
         .and_then(|()| check_own_capacity(state, agent, load, channel));
     let Ok(cost) = cost else {
         return 0;
@@ -356,6 +356,7 @@ pub(crate) fn own_spare_capacity(
         .map_or(SPARE_CAPACITY_MAX, |limit| {
             limit.saturating_sub(load.count_for_channel(channel))
         });
+    let by_count = by_count.min(agent.room_within_limits(load.count));
     match mutant!(CapacityIgnored) {
         true => by_count.min(SPARE_CAPACITY_MAX),
         false => by_units.min(by_count).min(SPARE_CAPACITY_MAX),
@@ -379,12 +380,12 @@ pub(crate) fn can_take(
     load: &Load,
     channel: &ChannelId,
 ) -> Result<u32, Exclusion> {
-    check_accepts_work(agent, channel)?;
+    check_accepts_work(agent, load, channel)?;
     check_capacity(state, agent, load, channel)
 }
 
-/// Checks the conditions for taking work on `channel` that do not depend on the agent's load.
-fn check_accepts_work(agent: &Agent, channel: &ChannelId) -> Result<(), Exclusion> {
+/// Checks the conditions for taking new work on `channel`, other than the agent's capacity.
+fn check_accepts_work(agent: &Agent, load: &Load, channel: &ChannelId) -> Result<(), Exclusion> {
     if agent.retired {
         return Err(Exclusion::Retired);
     }
@@ -407,6 +408,9 @@ fn check_accepts_work(agent: &Agent, channel: &ChannelId) -> Result<(), Exclusio
     }
     if agent.ramp.is_some_and(|until| until > CellTime(0)) {
         return Err(Exclusion::Ramp);
+    }
+    if agent.room_within_limits(load.count) == 0 {
+        return Err(Exclusion::AtCapacity);
     }
     Ok(())
 }

@@ -24,6 +24,7 @@ use crate::archive::ArchivedUpto;
 use crate::cell_selection::CellSelection;
 use crate::checkpoint::ChainHashes;
 use crate::cross_cell::{RemoteAgentCriteria, ReservationOutcome, ReservationReply};
+use crate::limits::SetLimits;
 
 mod asynchronous;
 
@@ -169,6 +170,8 @@ pub enum Command {
     GiveAgents(GiveAgents),
     /// Changes the cell's records. Sent by a service.
     Txn(Arc<Txn>),
+    /// Replaces an agent's limits and earned skills. Proposed by the leader.
+    SetLimits(SetLimits),
 }
 
 /// The first entry of a leader's term.
@@ -228,6 +231,7 @@ impl Command {
             | Self::PauseQueue(_)
             | Self::ResumeQueue(_)
             | Self::SetShift(_)
+            | Self::SetLimits(_)
             | Self::OverflowQueue(_)
             | Self::RemoteRequestAnswered(_)
             | Self::CancelRemoteRequest(_)

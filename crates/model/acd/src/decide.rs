@@ -99,6 +99,7 @@ pub(crate) fn decide(
         Command::Assign(action) => supervisor::assign(batch, action),
         Command::PauseQueue(action) => supervisor::pause(batch, action),
         Command::ResumeQueue(action) => supervisor::resume(batch, action),
+        Command::SetLimits(set) => Ok(agent::set_limits(batch, set)),
         Command::SetShift(set) => Ok(lease::set_shift(batch, set)),
         Command::OverflowQueue(action) => Ok(overflow::apply_overflow(batch, action)),
         Command::RequestRemoteAgent(action) => cross_cell::start_request(batch, action),

@@ -109,6 +109,10 @@ pub enum IdleCause<'s> {
     NoWaitingWork,
     /// The agent does not meet the requirements of any waiting conversation.
     NoMatchingWork,
+    /// The agent has reached their daily load limit, counting the conversations in progress.
+    DailyLimit,
+    /// The agent has as many conversations as their concurrency cap allows.
+    ConcurrencyCap,
 }
 
 /// The reason that an agent is unavailable, and when it expires if it is time-limited.
@@ -304,6 +308,12 @@ impl State {
             }
             _ => {}
         }
+        let load = self.load_of(name);
+        if agent.left_today().is_some_and(|left| left <= load.count) {
+            causes.push(IdleCause::DailyLimit);
+        } else if agent.room_within_limits(load.count) == 0 {
+            causes.push(IdleCause::ConcurrencyCap);
+        }
         if work.is_empty() {
             causes.push(IdleCause::NoWaitingWork);
         } else if work
@@ -312,7 +322,6 @@ impl State {
         {
             causes.push(IdleCause::NoMatchingWork);
         }
-        let load = self.load_of(name);
         let channels = self
             .routing_config()
             .into_iter()

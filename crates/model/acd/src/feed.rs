@@ -2,6 +2,10 @@
 //!
 //! Invariant: a business event contains IDs and numbers, and never text or a customer's ID.
 
+mod completed;
+
+pub(crate) use completed::completed_event;
+
 use crate::agent::Agent;
 use crate::command::{Actor, AgentStatus, Command};
 use crate::conversation::{Conversation, Ending, Phase};
@@ -23,7 +27,7 @@ pub(crate) fn business_event(
     event: &Event,
     cause: Option<&Command>,
 ) -> Option<records::Event> {
-    let (found, (kind, facts)) = match event {
+    let (found, described) = match event {
         Event::Opened { conversation } => (conversation, ("conversation.opened", Facts::new())),
         Event::ItemAdded { conversation, item } => {
             let found = state.conversation(*conversation)?;
@@ -60,6 +64,15 @@ pub(crate) fn business_event(
         Event::AgentChanged { agent } => return status_event(state, agent, cause),
         _ => return None,
     };
+    Some(conversation_event(found, described, cause))
+}
+
+/// Builds an event that has the facts common to all events of a conversation.
+fn conversation_event(
+    found: &Conversation,
+    (kind, facts): (&'static str, Facts),
+    cause: Option<&Command>,
+) -> records::Event {
     let asynchronous = found
         .asynchronous
         .then(|| ("asynchronous", "true".to_owned()));
@@ -67,13 +80,7 @@ pub(crate) fn business_event(
         .into_iter()
         .chain(facts)
         .chain(asynchronous);
-    Some(build(
-        kind,
-        found.id.to_string(),
-        cause,
-        data,
-        found.synthetic,
-    ))
+    build(kind, found.id.to_string(), cause, data, found.synthetic)
 }
 
 fn conversation_facts(conversation: &Conversation) -> [(&'static str, String); 2] {

@@ -25,6 +25,7 @@ pub mod dedup_index;
 pub mod hourly_usage;
 pub mod idempotency;
 pub mod items;
+pub mod limits;
 pub mod meta;
 pub mod occupancy;
 pub mod queue_stats;

@@ -7,6 +7,7 @@ pub(crate) mod assignment;
 pub mod cross_cell;
 pub(crate) mod from_wire;
 mod hash_chain;
+pub(crate) mod limits;
 pub mod migration;
 pub(crate) mod routing_decision;
 pub(crate) mod to_wire;

@@ -20,6 +20,11 @@ use records::{
 use crate::CodecError;
 use crate::ids::required;
 
+/// The kind of the control group records that hold a [`pb::AgentDuty`].
+pub const AGENT_DUTY_KIND: &str = "agent_duty";
+/// The kind of the control group records that hold a [`pb::AgentDevelopment`].
+pub const AGENT_DEVELOPMENT_KIND: &str = "agent_development";
+
 type DecodeResult<T> = Result<T, CodecError>;
 
 /// Encodes a transaction, for `ForwardCall.attached_txn`.

@@ -25,6 +25,7 @@ use acd::command::{
 use acd::cross_cell::{
     AgentSelector, RemoteAgentCriteria, RemoteQueuePriority, ReservationOutcome, ReservationReply,
 };
+use acd::limits::{Limits, SetLimits};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use types::buckets::{BucketSet, OwnedBuckets, SET_BYTES};
@@ -282,6 +283,20 @@ fn conversation_commands() -> BoxedStrategy<Command> {
     .boxed()
 }
 
+fn limit_commands() -> impl Strategy<Value = Command> {
+    let skills = proptest::collection::btree_map(names(), any::<u8>().prop_map(Level), 0..3);
+    let numbers = any::<(Option<u32>, Option<u32>, u32)>();
+    (names(), numbers, skills).prop_map(|(agent, (concurrent_max, daily_max, day), skills)| {
+        let limits = Limits {
+            concurrent_max,
+            daily_max,
+            day,
+            skills,
+        };
+        Command::SetLimits(SetLimits { agent, limits })
+    })
+}
+
 fn supervisor_commands() -> BoxedStrategy<Command> {
     let of_conversation = || (conversations(), request_ids(), names(), texts());
     let queue_action = || {
@@ -322,6 +337,7 @@ fn supervisor_commands() -> BoxedStrategy<Command> {
         }),
         queue_action().prop_map(Command::PauseQueue),
         queue_action().prop_map(Command::ResumeQueue),
+        limit_commands(),
         (names(), 0_u8..3, vec(names(), 0..3)).prop_map(|(agent, shift, no_time_queues)| {
             let shift = [Shift::On, Shift::Ending, Shift::Over][usize::from(shift)];
             Command::SetShift(SetShift {

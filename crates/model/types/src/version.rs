@@ -15,6 +15,8 @@ pub const FIRST_VERSION: MachineVersion = MachineVersion(1);
 pub const FINALIZING_VERSION: MachineVersion = MachineVersion(2);
 /// The version from which conversations can start with a bot, which may also reply while they wait.
 pub const BOTS_VERSION: MachineVersion = MachineVersion(2);
+/// The version from which agents can have limits and the feed summarizes completed conversations.
+pub const WORKFORCE_VERSION: MachineVersion = MachineVersion(2);
 /// The newest version that this binary supports.
 pub const NEWEST_VERSION: MachineVersion = FINALIZING_VERSION;
 

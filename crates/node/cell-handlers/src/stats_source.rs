@@ -22,6 +22,11 @@ pub trait StatsSource: Send + Sync + 'static {
     async fn realtime_stats(&self, detail: StatsDetail) -> Option<RealtimeStats>;
     /// Returns the routing configuration that the cell has adopted, if any.
     fn routing_config(&self) -> Option<types::routing_config::VersionedRoutingConfig>;
+    /// Returns the control group's records, which hold the published schedules. A source for a
+    /// single cell has none.
+    fn control_records(&self) -> records::Records {
+        records::Records::default()
+    }
     /// Subscribes to the applied index. Returns `None` if this node has no replica.
     fn applied(&self) -> Option<watch::Receiver<u64>>;
 }

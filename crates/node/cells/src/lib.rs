@@ -92,6 +92,8 @@ pub struct CellHostDeps {
     pub connected_edges: ConnectedEdges,
     /// The control state of the local replica.
     pub control: ControlStateWatch,
+    /// Whether that replica has caught up since the node started.
+    pub control_sync: shard_map::ControlSync,
     /// The active routing configuration.
     pub routing_config: RoutingConfigWatch,
     /// Time without a quorum after which streams are ended, in milliseconds.
@@ -462,7 +464,11 @@ impl CellHost {
             handle,
             leader_client: Arc::new(deps.forwarder.clone()),
             calendar: Arc::new(deps.calendar.clone()),
-            directory: Arc::new(ControlPeerCells::new(deps.control.clone(), id)),
+            directory: Arc::new(ControlPeerCells::new(
+                deps.control.clone(),
+                deps.control_sync.clone(),
+                id,
+            )),
             ewt,
             stop,
         })

@@ -18,7 +18,7 @@ use proto_api::v1::{ErrorReason, Refusal};
 use raft::GroupHandle;
 use requests::errors::{self, RefusalExt as _, field_invalid, refusal};
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use topology::RoutingValidationError;
 use topology::command::FIRST_CELL;
@@ -39,6 +39,9 @@ const RETRY_CELL_MS: u64 = 250;
 const LISTING_SYNC_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for one check of whether the control replica has caught up.
 const SYNC_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time for which a new router waits for the control replica to catch up. After that, it follows
+/// the replica as it is, because the control group may have no quorum.
+const ROUTER_SYNC_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Tracks whether the local control replica has caught up since the node started, and therefore
 /// knows all cells.
@@ -252,12 +255,20 @@ impl FaultAttribution for OutageDetector {
 /// Gives one cell's router, which requests agents from other cells, information about those cells.
 pub(crate) struct ControlPeerCells {
     control: ControlStateWatch,
+    control_sync: ControlSync,
+    started: Instant,
     cell: CellId,
 }
 
 impl ControlPeerCells {
-    pub(crate) fn new(control: ControlStateWatch, cell: CellId) -> Self {
-        Self { control, cell }
+    pub(crate) fn new(control: ControlStateWatch, control_sync: ControlSync, cell: CellId) -> Self {
+        let started = Instant::now();
+        Self {
+            control,
+            control_sync,
+            started,
+            cell,
+        }
     }
 }
 
@@ -292,6 +303,12 @@ impl router::CellDirectory for ControlPeerCells {
         let home = state.cells.get(&self.cell).map(|cell| &cell.home);
         let site = home.and_then(|home| state.sites.get(home));
         site.is_some_and(|site| site.state != SiteState::Up || site.drained.is_some())
+    }
+
+    fn control_records(&self) -> Option<records::Records> {
+        let is_current = self.control_sync.pending_group().is_none();
+        (is_current || self.started.elapsed() >= ROUTER_SYNC_TIMEOUT)
+            .then(|| self.control.records())
     }
 }
 
@@ -436,7 +453,8 @@ mod tests {
         use router::CellDirectory as _;
         let mut state = two_cells(&account());
         let (sender, control) = watch::channel(Arc::new(state.clone()));
-        let neighbours = ControlPeerCells::new(control.into(), FIRST_CELL);
+        let control_sync = ControlSync(watch::channel(true).1);
+        let neighbours = ControlPeerCells::new(control.into(), control_sync, FIRST_CELL);
         assert_eq!(neighbours.cells(), [TWO]);
         state.cells.get_mut(&TWO).unwrap().running = false;
         sender.send_replace(Arc::new(state));

@@ -262,6 +262,10 @@ impl cell_handlers::StatsSource for NodeRealtimeStats {
         adopted.or_else(|| self.routing_config.borrow().clone())
     }
 
+    fn control_records(&self) -> records::Records {
+        self.control.records()
+    }
+
     /// Returns a watch on the applied index if the cluster has exactly one cell. Multiple cells are
     /// polled instead.
     fn applied(&self) -> Option<watch::Receiver<u64>> {

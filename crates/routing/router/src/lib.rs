@@ -14,13 +14,17 @@ pub mod ewt;
 pub mod ewt_estimator;
 mod hours;
 pub mod intake_rules;
+mod limits;
 mod overflow;
+mod plans;
 mod reconcile;
 mod run;
 mod shifts;
 pub mod step;
 mod waiting;
 
+#[cfg(test)]
+mod plans_test;
 #[cfg(test)]
 mod residency_test;
 #[cfg(test)]
@@ -30,6 +34,7 @@ mod unresponsive_cell_test;
 
 pub use cell_selection::WorkCategory;
 pub use hours::{parse_all_hours, parse_hours, roster};
+pub use plans::AgentPlans;
 pub use run::{CATEGORIES_PER_REQUEST_MAX, CellDirectory, EwtSource, RouterDeps, start};
 pub use waiting::OutboxCache;
 

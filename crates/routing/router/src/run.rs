@@ -24,12 +24,14 @@ use proto_api::rpc::{Rpc, decode_response};
 use proto_internal::raft::v1::{
     AgentPresenceQuery, AgentPresenceRequest, CellLoadRequest, ForwardCall, WorkKind,
 };
+use records::Records;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use types::ids::{AgentId, CellId, CellTime, QueueId, SiteId};
 
 use crate::cell_selection::WorkCategory;
 use crate::ewt::QueueRates;
+use crate::plans::AgentPlans;
 use crate::step::{
     ActionOutcome, CompletionContext, POLL_INTERVAL_MS, Router, RouterAction, RouterInputs,
 };
@@ -46,6 +48,8 @@ const ABANDONED_CELL_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of in-flight cleanup proposals on behalf of a cell that is unreachable or was
 /// given up permanently.
 const CLEANUP_CONCURRENCY: usize = 64;
+/// Interval between checks for changes in the agents' plans, in milliseconds.
+const PLANS_INTERVAL_MS: u64 = 500;
 
 /// Provides a router with information about the other cells in the cluster.
 pub trait CellDirectory: Send + Sync + 'static {
@@ -59,6 +63,8 @@ pub trait CellDirectory: Send + Sync + 'static {
     fn site_of(&self, cell: CellId) -> Option<SiteId>;
     /// Returns true if this cell's site is unhealthy or draining.
     fn is_site_unhealthy(&self) -> bool;
+    /// Returns the control group's records, or `None` while the local replica is catching up.
+    fn control_records(&self) -> Option<Records>;
 }
 
 /// Provides the queue rates behind the wait estimates that a cell reports to customers.
@@ -99,6 +105,8 @@ pub fn start(deps: RouterDeps) -> Task<()> {
         in_flight: FuturesUnordered::new(),
         router: Router::default(),
         outbox: OutboxCache::default(),
+        plans: None,
+        next_plans_ms: 0,
     };
     executor.spawn("router", async move {
         tokio::select! {
@@ -116,6 +124,8 @@ struct RouterTask {
     in_flight: FuturesUnordered<ActionFuture>,
     router: Router,
     outbox: OutboxCache,
+    plans: Option<AgentPlans>,
+    next_plans_ms: u64,
 }
 
 impl RouterTask {
@@ -152,6 +162,12 @@ impl RouterTask {
             return self.router.reset();
         }
         let now_ms = self.now_ms();
+        if now_ms >= self.next_plans_ms
+            && let Some(records) = deps.directory.control_records()
+        {
+            self.plans.get_or_insert_default().refresh(&records);
+            self.next_plans_ms = now_ms.saturating_add(PLANS_INTERVAL_MS);
+        }
         let cells = deps.directory.cells();
         let view = deps.handle.view();
         // Entries applied after this index are picked up by the next poll.
@@ -172,6 +188,7 @@ impl RouterTask {
                 site_of: &|cell| deps.directory.site_of(cell),
                 rates: &|queue| deps.ewt.rates(cell.state(), cell_now, queue),
                 site_unhealthy: deps.directory.is_site_unhealthy(),
+                plans: self.plans.as_ref(),
             })
         });
         for action in actions {
@@ -252,6 +269,7 @@ impl RouterDeps {
                 self.propose(Command::RequestRemoteAgent(start.clone()))
                     .await
             }
+            RouterAction::SetLimits(set) => self.propose(Command::SetLimits(set.clone())).await,
             RouterAction::SetShift(set) => self.propose(Command::SetShift(set.clone())).await,
             RouterAction::SetOverflow(overflow) => {
                 self.propose(Command::OverflowQueue(overflow.clone())).await

@@ -2,7 +2,9 @@
 //! majority of the nodes agree on.
 //!
 //! An agent is not offered work that is unlikely to finish within their shift. Schedules are parsed
-//! once per routing configuration version by `hours`, and `acd` applies the resulting changes.
+//! once per routing configuration version by `hours`, and `acd` applies the resulting changes. A
+//! published schedule from `plans` takes precedence. Its breaks and the daily load limit stop new
+//! offers in the same way as the end of a shift, but never take conversations away.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -43,10 +45,8 @@ impl ShiftTracker {
     /// Returns the shift changes to propose for the agents that this cell manages.
     pub(crate) fn poll(&mut self, inputs: &RouterInputs<'_>) -> Vec<SetShift> {
         let (state, now_ms, wall_ms) = (inputs.state, inputs.now_ms, inputs.wall_ms);
-        let Some(config) = state
-            .routing_config()
-            .filter(|_| now_ms >= self.next_check_ms)
-        else {
+        let known = state.routing_config().zip(inputs.plans);
+        let Some((config, plans)) = known.filter(|_| now_ms >= self.next_check_ms) else {
             return Vec::new();
         };
         self.next_check_ms = now_ms.saturating_add(CHECK_INTERVAL_MS);
@@ -60,25 +60,37 @@ impl ShiftTracker {
             return Vec::new();
         };
         let work_ms = OnceCell::new();
-        let bound = state.agents().filter(|agent| needs_shift_check(agent));
+        let has_shifts =
+            |agent: &Agent| agent.profile.shift.is_some() || plans.has_schedule(&agent.name);
+        let bound = state
+            .agents()
+            .filter(|agent| needs_shift_check(agent) || has_shifts(agent));
         let changes = bound.filter_map(|agent| {
-            let profile = config.agents.get(&agent.name)?;
+            config.agents.get(&agent.name)?;
+            if agent.shift == Shift::On
+                && has_shifts(agent)
+                && (inputs.cell_of)(&agent.name).is_some()
+            {
+                return None;
+            }
             let expected = || {
                 let work = work_ms.get_or_init(|| expected_handle_times(state, config));
-                let served = work.iter().filter(|(.., rules)| rules.is_eligible(profile));
+                let served = work
+                    .iter()
+                    .filter(|(.., rules)| rules.is_eligible(&agent.profile));
                 served.map(|(queue, ms, _)| (*queue, *ms)).collect()
             };
-            let (shift, no_time_queues) = match profile.shift {
-                None => (Shift::On, Vec::new()),
-                Some(_) if agent.shift == Shift::On && (inputs.cell_of)(&agent.name).is_some() => {
-                    return None;
-                }
-                Some(_) => match shift(roster, &agent.name, wall_ms, expected) {
-                    (Shift::On, no_time_queues) => (Shift::On, no_time_queues),
-                    _ if is_called_in(inputs, roster, agent) => (Shift::On, Vec::new()),
-                    (Shift::Over, _) => (over(abrupt_ends, agent, now_ms), Vec::new()),
-                    ending => ending,
-                },
+            let status = |at_ms| plans.shift_status(roster, &agent.name, at_ms);
+            let (shift, no_time_queues) = match shift(status, wall_ms, expected) {
+                (Shift::On, no_time_queues) => (Shift::On, no_time_queues),
+                _ if is_called_in(inputs, status, agent) => (Shift::On, Vec::new()),
+                (Shift::Over, _) => (over(abrupt_ends, agent, now_ms), Vec::new()),
+                ending => ending,
+            };
+            let rests = plans.is_paused(&agent.name, wall_ms) || agent.has_reached_daily_limit();
+            let (shift, no_time_queues) = match shift {
+                Shift::On if rests => (Shift::Ending, Vec::new()),
+                shift => (shift, no_time_queues),
             };
             (shift != agent.shift || no_time_queues != agent.no_time_queues).then(|| SetShift {
                 agent: agent.name.clone(),
@@ -90,10 +102,13 @@ impl ShiftTracker {
     }
 }
 
-/// Returns true if an agent has a shift schedule or is still restricted by a former one. Other
-/// agents need no check. The agent's record reflects the active routing configuration.
+/// Returns true if an agent has a configured shift, has reached their daily load limit, or is still
+/// restricted for a former reason. The agent's record reflects the active routing configuration.
 fn needs_shift_check(agent: &Agent) -> bool {
-    agent.profile.shift.is_some() || agent.shift != Shift::On || !agent.no_time_queues.is_empty()
+    agent.profile.shift.is_some()
+        || agent.shift != Shift::On
+        || !agent.no_time_queues.is_empty()
+        || agent.has_reached_daily_limit()
 }
 
 /// Returns the state of an agent who is off shift. An agent who was on shift until just now gets
@@ -111,12 +126,16 @@ fn over(abrupt_ends: &mut BTreeMap<AgentId, u64>, agent: &Agent, now_ms: u64) ->
 
 /// Returns true if an agent in the reserve pool was called in: they signed in outside a shift, and
 /// no shift has started since. Staying signed in after a shift does not count.
-fn is_called_in(inputs: &RouterInputs<'_>, roster: &Roster<AgentId>, agent: &Agent) -> bool {
+fn is_called_in(
+    inputs: &RouterInputs<'_>,
+    status: impl Fn(u64) -> ShiftStatus,
+    agent: &Agent,
+) -> bool {
     let signed_in_for_ms = inputs.cell_now.since_ms(agent.session_since);
     let logged_in_ms = inputs.wall_ms.saturating_sub(signed_in_for_ms);
     let may_be_called = agent.profile.pool == Pool::Reserve && agent.session.is_some();
     may_be_called
-        && match roster.shift_status(&agent.name, logged_in_ms) {
+        && match status(logged_in_ms) {
             ShiftStatus::Off { next_ms } => next_ms.is_none_or(|next_ms| next_ms > inputs.wall_ms),
             ShiftStatus::On { .. } | ShiftStatus::Unscheduled => false,
         }
@@ -125,14 +144,13 @@ fn is_called_in(inputs: &RouterInputs<'_>, roster: &Roster<AgentId>, agent: &Age
 /// Returns an agent's shift state and the queues whose work no longer fits in the shift. `work_ms`
 /// provides the expected handle time for each queue that the agent serves.
 fn shift<'q>(
-    roster: &Roster<AgentId>,
-    agent: &AgentId,
+    status: impl Fn(u64) -> ShiftStatus,
     now_ms: u64,
     work_ms: impl FnOnce() -> Vec<(&'q QueueId, u64)>,
 ) -> (Shift, Vec<QueueId>) {
-    let duty = roster.shift_status(agent, now_ms);
+    let duty = status(now_ms);
     if let ShiftStatus::Off { .. } = duty {
-        return match roster.shift_status(agent, now_ms.saturating_sub(GRACE_MS)) {
+        return match status(now_ms.saturating_sub(GRACE_MS)) {
             ShiftStatus::On { .. } => (Shift::Ending, Vec::new()),
             ShiftStatus::Off { .. } | ShiftStatus::Unscheduled => (Shift::Over, Vec::new()),
         };
@@ -198,7 +216,8 @@ mod tests {
         let at = |hours: f64| {
             let now_ms = DAY_MS + (hours * HOUR_MS as f64) as u64;
             let work_ms = || vec![(&chats, HOUR_MS / 12), (&cases, HOUR_MS / 4)];
-            shift(&roster, &AgentId::new("ana").unwrap(), now_ms, work_ms)
+            let ana = AgentId::new("ana").unwrap();
+            shift(|at_ms| roster.shift_status(&ana, at_ms), now_ms, work_ms)
         };
         let unrestricted = |shift| (shift, Vec::new());
         assert_eq!(at(4.99), unrestricted(Shift::Over));
@@ -222,7 +241,7 @@ mod tests {
     fn agent_without_roster_entry_is_always_on_shift() {
         let roster = early("daily 06:00-14:00");
         let ben = AgentId::new("ben").unwrap();
-        let unrestricted = shift(&roster, &ben, DAY_MS, Vec::new);
+        let unrestricted = shift(|at_ms| roster.shift_status(&ben, at_ms), DAY_MS, Vec::new);
         assert_eq!(unrestricted, (Shift::On, Vec::new()));
     }
 

@@ -11,6 +11,7 @@ use acd::command::{
     OverflowQueue, ReleaseReservation, RemoteAgentPresence, RequestRemoteAgent, Reserve, SetShift,
 };
 use acd::cross_cell::{AgentSelector, CrossCellMessage, RemoteAgentSession, ReservationReply};
+use acd::limits::SetLimits;
 use acd::{CellLoad, State};
 use types::ids::{AgentId, CellId, CellTime, ConversationId, OfferId, QueueId, SiteId};
 use types::routing_config::Residency;
@@ -20,7 +21,9 @@ use crate::cell_selection::{
     idle_agent_requests, queued_requests,
 };
 use crate::ewt::QueueRates;
+use crate::limits::LimitTracker;
 use crate::overflow::{OverflowController, QueueLoad};
+use crate::plans::AgentPlans;
 use crate::shifts::ShiftTracker;
 use crate::waiting::WaitingCache;
 
@@ -76,6 +79,8 @@ pub enum RouterAction {
     SetOverflow(OverflowQueue),
     /// Commits a change in an agent's shift state.
     SetShift(SetShift),
+    /// Commits a change in an agent's limits or earned skills.
+    SetLimits(SetLimits),
 }
 
 /// The outcome of a router action.
@@ -112,6 +117,8 @@ enum ActionKey {
     Queue(QueueId, Residency),
     /// Changing an agent's shift state.
     Shift(AgentId),
+    /// Changing an agent's limits.
+    Limits(AgentId),
 }
 
 impl RouterAction {
@@ -127,6 +134,7 @@ impl RouterAction {
             Self::SetOverflow(overflow) => {
                 ActionKey::Queue(overflow.queue.clone(), overflow.within.clone())
             }
+            Self::SetLimits(set) => ActionKey::Limits(set.agent.clone()),
             Self::SetShift(set) => ActionKey::Shift(set.agent.clone()),
         }
     }
@@ -152,6 +160,7 @@ impl RouterAction {
             Self::CreateRequest(_)
             | Self::AbandonRequest(_)
             | Self::SetOverflow(_)
+            | Self::SetLimits(_)
             | Self::SetShift(_) => None,
         }
     }
@@ -179,6 +188,9 @@ pub struct RouterInputs<'f> {
     pub rates: &'f dyn Fn(&QueueId) -> Option<QueueRates>,
     /// True if this cell's site is unhealthy or draining.
     pub site_unhealthy: bool,
+    /// The agents' schedules and limits, or `None` while they are unknown, which suspends all
+    /// changes of shifts and limits.
+    pub plans: Option<&'f AgentPlans>,
 }
 
 /// The time at which an action completed, and the randomness for its backoff.
@@ -219,6 +231,7 @@ pub struct Router {
     waiting: WaitingCache,
     overflow: OverflowController,
     shifts: ShiftTracker,
+    limits: LimitTracker,
 }
 
 impl Router {
@@ -260,6 +273,8 @@ impl Router {
                 .into_iter()
                 .map(RouterAction::SetShift),
         );
+        let limits = self.limits.poll(&inputs);
+        actions.extend(limits.into_iter().map(RouterAction::SetLimits));
         if !inputs.cells.is_empty() {
             actions.extend(self.load_queries(&inputs));
             actions.extend(

@@ -27,7 +27,8 @@ const SOUTH: CellId = CellId(3);
 
 /// A test fixture with a cell and its router.
 pub(super) struct RouterFixture {
-    cell: Cell,
+    pub(super) cell: Cell,
+    pub(super) plans: Option<crate::AgentPlans>,
     pub(super) router: Router,
     pub(super) at_ms: u64,
     /// The rates reported for every queue.
@@ -53,6 +54,7 @@ impl RouterFixture {
     pub(super) fn from_config(config: RoutingConfig) -> Self {
         let mut fixture = Self {
             cell: Cell::new(CellId(1)),
+            plans: Some(crate::AgentPlans::default()),
             router: Router::default(),
             at_ms: 10_000,
             rates: None,
@@ -124,6 +126,7 @@ impl RouterFixture {
             site_of: &|cell| SiteId::new(if cell == WEST { "sha" } else { "iad" }).ok(),
             rates: &|_| self.rates,
             site_unhealthy: false,
+            plans: self.plans.as_ref(),
         })
     }
 
@@ -681,12 +684,14 @@ fn remote_queue_position_reflects_current_wait_minus_site_cost() {
 }
 
 impl RouterFixture {
-    /// Advances time and commits any resulting shift changes.
-    fn advance_ms(&mut self, ms: u64) {
+    /// Advances time and commits any resulting changes of shifts and limits.
+    pub(super) fn advance_ms(&mut self, ms: u64) {
         self.at_ms += ms;
         for action in self.poll() {
-            if let RouterAction::SetShift(set) = &action {
-                self.apply(Command::SetShift(set.clone()));
+            match &action {
+                RouterAction::SetShift(set) => drop(self.apply(Command::SetShift(set.clone()))),
+                RouterAction::SetLimits(set) => drop(self.apply(Command::SetLimits(set.clone()))),
+                _ => {}
             }
             self.complete(action, ActionOutcome::Done);
         }

@@ -15,6 +15,7 @@ use serde::Serialize;
 use types::ids::{AccountId, AgentId, QueueId};
 use types::routing_config::{RoutingConfig, ServiceLevel};
 
+use crate::accuracy;
 use crate::arrival_profile::DAY_MS;
 use crate::benchmark::join_thread;
 use crate::metrics::{CustomerOutcome, RunResult, fairness, on_duty_ms};
@@ -29,6 +30,9 @@ use crate::workload::DutyStatus;
 const SEED: u64 = 1;
 /// A timeout longer than any replay (ten years).
 const NEVER_MS: u64 = 3_650 * DAY_MS;
+
+/// The most slices in a timeline.
+const SLICES_MAX: u64 = 48;
 
 /// The results for one queue.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
@@ -52,6 +56,22 @@ pub struct QueueResults {
     pub mean_wait_ms: u64,
 }
 
+/// The results for the customers who arrived in one part of the period.
+#[derive(Debug, Clone, Default, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct TimeSlice {
+    /// The start, in Unix milliseconds.
+    pub start_wall_ms: u64,
+    /// The number of customers who entered a queue.
+    pub arrived: u64,
+    /// The number who abandoned.
+    pub abandoned: u64,
+    /// The number who waited longer than their queue's service level threshold.
+    pub late: u64,
+    /// Their mean wait, in milliseconds.
+    pub mean_wait_ms: u64,
+}
+
 /// The results for all customers in one actual or simulated run.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -60,6 +80,9 @@ pub struct RunSummary {
     pub served: u64,
     /// The number of customers who abandoned while waiting.
     pub abandoned: u64,
+    /// How many of `abandoned` were still waiting when the recording ended. Their waits count only
+    /// up to that time.
+    pub still_waiting: u64,
     /// The number of customers refused because their queue was full, paused or closed, or the
     /// channel account does not exist. A customer who retried counts once.
     pub refused: u64,
@@ -76,6 +99,8 @@ pub struct RunSummary {
     pub fairness: f64,
     /// The results for each queue, by name.
     pub queues: BTreeMap<String, QueueResults>,
+    /// The results over time, in up to 48 equal slices from the first arrival to the last.
+    pub timeline: Vec<TimeSlice>,
 }
 
 /// The result of a what-if analysis: the actual run, a baseline replay, and a replay with the
@@ -106,6 +131,9 @@ pub struct WhatIfReport {
     /// Agents who exist only in the changed routing configuration and have no shift. They handle no
     /// conversations in the replay.
     pub agents_without_shift: Vec<String>,
+    /// The measures in which `baseline` is far from `actual`. Unless this is empty, `changed` is
+    /// unreliable.
+    pub warnings: Vec<String>,
 }
 
 /// An error from a what-if analysis.
@@ -201,6 +229,7 @@ pub fn analyze_with_progress(
     Ok(WhatIfReport {
         customers,
         agents: on_duty.len(),
+        warnings: accuracy::warnings(&actual, &replayed),
         actual,
         baseline: replayed,
         changed,
@@ -387,7 +416,8 @@ fn summary(
         ..RunSummary::default()
     };
     let mut queues: BTreeMap<&QueueId, QueueTotals> = BTreeMap::new();
-    let mut waits = Vec::new();
+    let (mut waits, end_ms) = (Vec::new(), recording.end_ms());
+    summary.timeline = empty_timeline(recording);
     let all = workload
         .customers
         .iter()
@@ -404,8 +434,25 @@ fn summary(
         let objective = objectives.objective(queue);
         let within = objective.is_some_and(|level| outcome.waited_ms <= level.threshold_ms);
         let short = outcome.waited_ms < objectives.short_abandon_ms(&contact.account);
+        // No agent returns after the recording, so the rest of such a wait would be invented.
+        let mut outcome = *outcome;
+        if outcome.agent.is_none() && customer.at_ms + outcome.waited_ms > end_ms {
+            outcome.waited_ms = end_ms - customer.at_ms;
+            summary.still_waiting += 1;
+        }
+        let wall_ms = recording.start_wall_ms + customer.at_ms;
+        if let Some(slice) = summary
+            .timeline
+            .iter_mut()
+            .rfind(|it| it.start_wall_ms <= wall_ms)
+        {
+            slice.arrived += 1;
+            slice.abandoned += u64::from(outcome.agent.is_none());
+            slice.late += u64::from(!within);
+            slice.mean_wait_ms += outcome.waited_ms;
+        }
         let sums = queues.entry(queue).or_default();
-        sums.add(customer.at_ms, outcome, (within, short));
+        sums.add(customer.at_ms, &outcome, (within, short));
         waits.push(outcome.waited_ms);
         match outcome.agent {
             Some(agent) => {
@@ -414,6 +461,9 @@ fn summary(
             }
             None => summary.abandoned += 1,
         }
+    }
+    for slice in &mut summary.timeline {
+        slice.mean_wait_ms /= slice.arrived.max(1);
     }
     summary.overtaken = queues
         .values()
@@ -427,6 +477,29 @@ fn summary(
         rows.map(|(queue, sums)| (queue.to_string(), sums.results(objectives.objective(queue))));
     summary.queues = rows.collect();
     summary
+}
+
+/// Divides the time from the first measured arrival to the last into slices of a round length.
+fn empty_timeline(recording: &Recording) -> Vec<TimeSlice> {
+    let arrivals = recording
+        .workload
+        .customers
+        .iter()
+        .map(|customer| customer.at_ms);
+    let measured = arrivals.filter(|at_ms| recording.measured_period.contains(at_ms));
+    let wall_ms = measured.map(|at_ms| recording.start_wall_ms + at_ms);
+    let Some((first, last)) = wall_ms.clone().min().zip(wall_ms.max()) else {
+        return Vec::new();
+    };
+    let least_ms = (last - first) / (SLICES_MAX - 1) + 1;
+    let round_ms = [10, 60, 300, 900, 1_800, 3_600, 14_400].map(|seconds| seconds * 1_000);
+    let step_ms = round_ms.into_iter().find(|&ms| ms >= least_ms);
+    let step_ms = step_ms.unwrap_or(least_ms.next_multiple_of(DAY_MS));
+    let slices = (first / step_ms..=last / step_ms).map(|nth| TimeSlice {
+        start_wall_ms: nth * step_ms,
+        ..TimeSlice::default()
+    });
+    slices.collect()
 }
 
 /// Returns the 80th percentile of the waits, or 0 if there are none.

@@ -9,9 +9,9 @@
 
 use serde::Serialize;
 
-use crate::erlang::QueueModel;
 use crate::metrics::LONG_WAIT_MS;
 use crate::workload::{DutyStatus, SimulatedCustomer, Workload};
+use erlang::QueueModel;
 
 const STEP_MS: u64 = 30 * 60 * 1_000;
 
@@ -103,6 +103,7 @@ impl CustomerAverages {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::SteadyState as _;
 
     #[test]
     fn sampled_arrivals_are_slightly_worse_than_steady_state() {

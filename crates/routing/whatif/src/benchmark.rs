@@ -9,15 +9,16 @@ use std::thread::{self, ScopedJoinHandle};
 
 use serde::Serialize;
 
+use crate::SteadyState as _;
 use crate::analytic::ErlangEstimate;
 use crate::arrival_profile::{ArrivalProfile, DAY_MS};
-use crate::erlang::QueueModel;
 use crate::goals::{BenchmarkGoal, evaluate_goals};
 use crate::metrics::RunMetrics;
 use crate::progress::{ProgressCallback, ProgressTracker};
 use crate::reference::{self, PoolingMode};
 use crate::scenario::{SITE_COUNT, Scenario, SimulationSetup};
 use crate::simulator::{self, CellLatency, EntryObserver, RoutingStats, SimulationConfig};
+use erlang::QueueModel;
 
 /// The index of the site that has no agents in the site-loss run. Few agents at other sites speak
 /// its language.

@@ -8,6 +8,7 @@
 //! The caller reads the journals. `simulator` replays the workload, and `analysis` compares the
 //! results.
 
+mod backup;
 mod cell_history;
 mod customer_history;
 mod merge;
@@ -30,6 +31,7 @@ use crate::metrics::{CustomerOutcome, RunResult};
 use crate::workload::{
     ContactProfile, DutyChange, QueuePauseChange, Reassignment, SimulatedAgent, Workload,
 };
+pub use backup::BackupRecorder;
 pub(crate) use cell_history::HISTORY_WINDOW_MS;
 use cell_history::{CellHistory, ContactRecord, RecordedAgent, RoutingInputs};
 pub use merge::{CoverageError, assign_cells_to_directories};
@@ -160,15 +162,18 @@ impl Recorder {
     /// passed in log order.
     pub fn observe(&mut self, cell: &Cell, entry: &Entry, applied: &Applied) {
         let state = cell.state();
-        let history = self.cells.entry(state.meta().cell);
-        let history = history.or_insert_with(|| {
+        self.history(state.meta().cell)
+            .observe(state, entry, applied);
+    }
+
+    fn history(&mut self, cell: CellId) -> &mut CellHistory {
+        self.cells.entry(cell).or_insert_with(|| {
             CellHistory::new(
                 self.recorded_period.clone(),
                 &self.requested,
                 self.include_synthetic,
             )
-        });
-        history.observe(state, entry, applied);
+        })
     }
 
     /// Returns the workload from the start of the warm-up, with the actual outcomes.
@@ -382,4 +387,15 @@ pub struct Recording {
     /// The arrival times that count toward the results, in milliseconds since the start of the
     /// warm-up.
     pub measured_period: Range<u64>,
+}
+
+impl Recording {
+    /// Returns the time of the last recorded duty change or end of a wait, in milliseconds since the
+    /// start of the warm-up. The recording does not show who was available after it.
+    pub(crate) fn end_ms(&self) -> u64 {
+        let waits = self.workload.customers.iter().zip(&self.actual.outcomes);
+        let ends = waits.map(|(customer, outcome)| customer.at_ms + outcome.waited_ms);
+        let changes = self.workload.duty_changes.iter().map(|duty| duty.at_ms);
+        ends.chain(changes).max().unwrap_or(0)
+    }
 }

@@ -435,6 +435,7 @@ impl Simulator<'_> {
             },
             rates: &|queue| estimators.borrow_mut().pace(cell.state(), queue),
             site_unhealthy: false,
+            plans: Some(&router::AgentPlans::default()),
         });
         if is_due || self.cells[at].has_remote_eligible_work() {
             let next_ms = self.cells[at].router.next_poll_ms(self.now_ms);
@@ -450,6 +451,7 @@ impl Simulator<'_> {
                 RouterAction::CreateRequest(_)
                 | RouterAction::AbandonRequest(_)
                 | RouterAction::SetOverflow(_)
+                | RouterAction::SetLimits(_)
                 | RouterAction::SetShift(_) => latency.commit_ms,
             };
             let event = SimulationEvent::ActionArrives(at, Box::new(action));
@@ -514,6 +516,9 @@ impl Simulator<'_> {
             RouterAction::CreateRequest(start) => {
                 action_outcome(&self.propose(from, Command::RequestRemoteAgent(start.clone())))
             }
+            RouterAction::SetLimits(set) => {
+                action_outcome(&self.propose(from, Command::SetLimits(set.clone())))
+            }
             RouterAction::SetShift(set) => {
                 action_outcome(&self.propose(from, Command::SetShift(set.clone())))
             }
@@ -535,6 +540,7 @@ impl Simulator<'_> {
             RouterAction::CreateRequest(_)
             | RouterAction::AbandonRequest(_)
             | RouterAction::SetOverflow(_)
+            | RouterAction::SetLimits(_)
             | RouterAction::SetShift(_) => 0,
             RouterAction::QueryLoad(..)
             | RouterAction::ReportPresence(..)

@@ -1,14 +1,15 @@
 //! Tests that the simulator agrees with the Erlang formulas and the reference queue, and violates
 //! no invariants.
 
+use crate::SteadyState as _;
 use crate::arrival_profile::ArrivalProfile;
 use crate::benchmark::compare;
-use crate::erlang::QueueModel;
 use crate::metrics::RunResult;
 use crate::reference::{self, PoolingMode};
 use crate::scenario::{Scenario, SimulationSetup};
 use crate::simulator::{self, CellLatency, SimulationConfig};
 use crate::workload::Workload;
+use erlang::QueueModel;
 
 const CHATS: QueueModel = QueueModel {
     arrivals_per_hour: 200.0,

@@ -7,25 +7,25 @@ use std::sync::Arc;
 use platform::Random;
 
 use crate::distributions::exponential_ms;
-use crate::erlang::QueueModel;
 use crate::reference::Eligibility;
 use crate::scenario::{SITES, SimulationSetup, build_routing_config, name};
 use crate::workload::{
     ContactProfile, DutyChange, DutyStatus, SimulatedAgent, SimulatedCustomer, Workload,
 };
+use erlang::QueueModel;
 
 /// A mean patience so long that no customer abandons.
 const INFINITE_PATIENCE_MS: f64 = 1e12;
 
-impl QueueModel {
+/// A queue model that can be simulated.
+pub trait SteadyState {
     /// Generates `customers` arrivals for this queue. `patience_s` is their mean patience in
     /// seconds, or `None` if they never abandon.
-    pub fn generate(
-        &self,
-        customers: usize,
-        patience_s: Option<f64>,
-        seed: u64,
-    ) -> SimulationSetup {
+    fn generate(&self, customers: usize, patience_s: Option<f64>, seed: u64) -> SimulationSetup;
+}
+
+impl SteadyState for QueueModel {
+    fn generate(&self, customers: usize, patience_s: Option<f64>, seed: u64) -> SimulationSetup {
         let random = Random::from_seed(seed);
         let site = &SITES[0];
         let mut workload = Workload {

@@ -22,7 +22,7 @@ use crate::store::ApiKey;
 use crate::{Auth, jwt, tokens, users, v1};
 
 /// The scopes that an API key can have.
-pub const SCOPES: [&str; 22] = [
+pub const SCOPES: [&str; 28] = [
     "agents:write",
     "audit:read",
     "bots:write",
@@ -38,6 +38,10 @@ pub const SCOPES: [&str; 22] = [
     "incidents:write",
     "knowledge:read",
     "knowledge:write",
+    "quality:read",
+    "quality:write",
+    "reports:read",
+    "reports:write",
     "supervisor:read",
     "supervisor:write",
     "surveys:read",
@@ -45,6 +49,8 @@ pub const SCOPES: [&str; 22] = [
     "tickets:write",
     "webhooks:read",
     "webhooks:write",
+    "workforce:read",
+    "workforce:write",
 ];
 /// The start of every key, which secret scanners can search for.
 pub(crate) const PREFIX: &str = "antk_";

@@ -56,7 +56,9 @@ async fn get_offer(
         if has_ended(&found) {
             return Ok(response);
         }
-        response.suggested = found.callback_offered;
+        let regions = context.links.regions.get()?;
+        response.suggested =
+            found.callback_offered || regions.offers_callback(&found.account, found.waited_ms);
         offer(context, &found.account, &found.queue)?
     };
     response.phone = offer.phone;

@@ -14,8 +14,8 @@ use requests::errors::{quorum_lost, refusal};
 use requests::methods::Handlers;
 use service_kit::testing::{self, FixedCluster, MemoryStore};
 use service_kit::{
-    Address, ChannelInfo, Channels, DataSubject, Dispatcher, Event, Incidents, Registry, Runner,
-    ServiceContext,
+    Address, ChannelInfo, Channels, DataSubject, Dispatcher, Event, Incidents, RegionFacts,
+    Regions, Registry, Runner, ServiceContext,
 };
 
 use crate::request::ANONYMOUS_PER_ADDRESS_MAX;
@@ -99,6 +99,16 @@ impl Incidents for World {
     }
 }
 
+impl Regions for World {
+    fn list(&self) -> Result<Vec<RegionFacts>, Refusal> {
+        Ok(Vec::new())
+    }
+
+    fn offers_callback(&self, _: &str, waited_ms: u64) -> bool {
+        waited_ms >= 60_000
+    }
+}
+
 #[async_trait::async_trait]
 impl Channels for World {
     fn info(&self, account: &str) -> Option<ChannelInfo> {
@@ -167,6 +177,7 @@ impl Fixture {
         world.has_incident.store(true, Relaxed);
         (context.links.incidents).set(&(world.clone() as Arc<dyn Incidents>));
         (context.links.channels).set(&(world.clone() as Arc<dyn Channels>));
+        (context.links.regions).set(&(world.clone() as Arc<dyn Regions>));
         let engine = testing::serve_api(&context, Handlers::new(&[engine]), world.clone());
         let mut registry = Registry::default();
         register(&context, &mut registry);
@@ -238,6 +249,34 @@ async fn incident_offers_calls_that_the_settings_do_not() {
     let refused = fixture.call(visitor("ann"), &call_me("")).await;
     assert_eq!(refused, Err(ErrorReason::NotAllowed));
     assert!(fixture.world.conversations.lock().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn region_suggests_a_callback_after_its_wait() {
+    let fixture = Fixture::new();
+    fixture.world.has_incident.store(false, Relaxed);
+    let set = v1::SetCallbackSettingsRequest {
+        request_id: "set".to_owned(),
+        account: ACCOUNT.to_owned(),
+        settings: Some(v1::CallbackSettings {
+            phone: true,
+            ..Default::default()
+        }),
+        revision: 0,
+    };
+    fixture.call(staff(Role::Admin), &set).await.unwrap();
+    let opened = fixture.world.open(&api::OpenRequest {
+        account: ACCOUNT.to_owned(),
+        customer: "ann".to_owned(),
+        ..Default::default()
+    });
+    let conversation_id = opened.conversation_id;
+    let ask = v1::GetCallbackOfferRequest { conversation_id };
+    for (waited_ms, is_suggested) in [(59_000, false), (60_000, true)] {
+        fixture.world.conversations.lock()[0].waited_ms = waited_ms;
+        let offer = fixture.call(visitor("ann"), &ask).await.unwrap();
+        assert_eq!(offer.suggested, is_suggested);
+    }
 }
 
 #[tokio::test(start_paused = true)]

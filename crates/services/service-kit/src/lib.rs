@@ -8,6 +8,7 @@
 //!
 //! `docs/contributing/add-a-service.md` has a complete example.
 
+pub mod agent_plans;
 mod api;
 mod directory;
 mod entity;
@@ -40,11 +41,13 @@ pub use api::{ApiClient, Dispatcher};
 pub use directory::{ClusterNode, ClusterView, StaffDirectory, StaffUser, agent_profile};
 pub use entity::{Entity, Page, Snapshot, Stored};
 pub use links::{
-    Address, ArticleMatch, ArticleQuery, ChannelInfo, Channels, ChatMessage, ChatReply,
-    ChatRequest, ChatRole, ConversationTags, Crm, CrmOrder, CustomerProfile, Customers,
-    DataSubject, Embeddings, Files, Incidents, KeptFiles, Knowledge, Link, Links, Models,
-    NewTicket, PersonalData, Search, SearchDocument, SearchHit, SearchQuery, SearchSource,
-    StoredFile, StoredFiles, TicketOrigin, TicketSummary, Tickets, VisitorTokens,
+    Address, AgentTotals, ArticleMatch, ArticleQuery, ChannelInfo, Channels, ChatMessage,
+    ChatReply, ChatRequest, ChatRole, Coaching, ConversationTags, Crm, CrmOrder, CustomerProfile,
+    Customers, DataSubject, Embeddings, Files, Forecasts, HandledConversation, History,
+    HistoryRows, Incidents, IntervalNeed, KeptFiles, Knowledge, Link, Links, Models, NewTicket,
+    PersonalData, Quality, QueueDemand, QueueNeed, RegionFacts, RegionWaits, Regions, Schedules,
+    Search, SearchDocument, SearchHit, SearchQuery, SearchSource, StatusPeriod, StoredFile,
+    StoredFiles, TicketOrigin, TicketSummary, Tickets, TrainingTask, VisitorTokens,
 };
 pub use pause::OutboundPause;
 pub use peers::{PEER_PAYLOAD_BYTES_MAX, PeerHandler, PeerHandlers, Peers};

@@ -6,15 +6,24 @@ use bytes::Bytes;
 use proto_api::v1::{Attachment, Refusal};
 use requests::errors::not_leader;
 
+mod history;
 mod knowledge;
 mod models;
 mod search;
 mod tickets;
+mod workforce;
 
+pub use history::{
+    AgentTotals, HandledConversation, History, HistoryRows, QueueDemand, RegionWaits, StatusPeriod,
+};
 pub use knowledge::{ArticleMatch, ArticleQuery, Knowledge};
 pub use models::{ChatMessage, ChatReply, ChatRequest, ChatRole, Embeddings, Models};
 pub use search::{Search, SearchDocument, SearchHit, SearchQuery, SearchSource};
 pub use tickets::{NewTicket, TicketOrigin, TicketSummary, Tickets};
+pub use workforce::{
+    Coaching, Forecasts, IntervalNeed, Quality, QueueNeed, RegionFacts, Regions, Schedules,
+    TrainingTask,
+};
 
 /// The services that other services can use. Cheap to clone.
 #[derive(Clone, Default)]
@@ -45,6 +54,18 @@ pub struct Links {
     pub models: Link<dyn Models>,
     /// Provided by `search`.
     pub search: Link<dyn Search>,
+    /// Provided by `reporting`.
+    pub history: Link<dyn History>,
+    /// Provided by `regions`.
+    pub regions: Link<dyn Regions>,
+    /// Provided by `forecasting`.
+    pub forecasts: Link<dyn Forecasts>,
+    /// Provided by `workforce`.
+    pub schedules: Link<dyn Schedules>,
+    /// Provided by `coaching`.
+    pub coaching: Link<dyn Coaching>,
+    /// Provided by `quality`.
+    pub quality: Link<dyn Quality>,
     /// Every service whose records `search` indexes.
     pub search_sources: Arc<parking_lot::Mutex<Vec<Weak<dyn SearchSource>>>>,
     /// Every service that stores something about customers, apart from `customers` itself.

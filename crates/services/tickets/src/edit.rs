@@ -600,8 +600,17 @@ impl<'a> Edit<'a> {
             notification.audience = Some(record.audience());
             writes.put(&notification);
         }
+        let sla = match &ticket.sla {
+            Some(sla) if sla.breached => "breached",
+            Some(sla) if sla.first_response.is_none() && sla.resolution.is_none() => "",
+            Some(_) if ticket.is_active() => "running",
+            Some(_) => "met",
+            None => "",
+        };
         let facts = [
             ("account", ticket.account.clone()),
+            ("createdWallMs", ticket.created_wall_ms.to_string()),
+            ("sla", sla.to_owned()),
             ("status", label(ticket.status().as_str_name())),
             ("priority", label(ticket.priority().as_str_name())),
             ("department", ticket.department.clone()),

@@ -14,6 +14,8 @@ const MESSAGE_UNREAD: &str = "message.unread";
 const NOTICE_CREATED: &str = "notice.created";
 /// The events for single messages and notices. A webhook receives them only if it selects them.
 pub(crate) const ITEM_EVENTS: [&str; 3] = [MESSAGE_CREATED, MESSAGE_UNREAD, NOTICE_CREATED];
+/// The summary for reports. It repeats other events, so only its full name selects it.
+const CONVERSATION_COMPLETED: &str = "conversation.completed";
 /// The types that a filter can select.
 const TYPES: &[&str] = &[
     "agent.status_changed",
@@ -29,6 +31,7 @@ const TYPES: &[&str] = &[
     "conversation.assigned",
     "conversation.channel_changed",
     "conversation.closed",
+    CONVERSATION_COMPLETED,
     "conversation.disposition_set",
     "conversation.opened",
     "conversation.rated",
@@ -38,6 +41,7 @@ const TYPES: &[&str] = &[
     "compensation.requested",
     "customer.erased",
     "customer.merged",
+    "forecast.updated",
     "incident.opened",
     "incident.reported",
     "incident.resolved",
@@ -47,6 +51,16 @@ const TYPES: &[&str] = &[
     MESSAGE_UNREAD,
     NOTICE_CREATED,
     "problem.reported",
+    "shift_request.applied",
+    "shift_request.canceled",
+    "shift_request.declined",
+    "shift_request.offered",
+    "shift_request.pending",
+    "review.acknowledged",
+    "review.appealed",
+    "review.decided",
+    "review.submitted",
+    "schedule.published",
     "survey.answered",
     "survey.scored",
     "ticket.commented",
@@ -56,6 +70,8 @@ const TYPES: &[&str] = &[
     "ticket.sla_breached",
     "ticket.sla_warning",
     "ticket.updated",
+    "training.assigned",
+    "training.completed",
 ];
 const FILTERS_MAX: usize = 32;
 
@@ -79,6 +95,7 @@ pub(crate) fn validate_filters(filters: &[String]) -> Result<(), Refusal> {
 /// Returns true if the filters select this type. No filters select all but [`ITEM_EVENTS`].
 pub(crate) fn selects(filters: &[String], kind: &str) -> bool {
     match filters {
+        _ if kind == CONVERSATION_COMPLETED => filters.iter().any(|filter| filter == kind),
         [] => !ITEM_EVENTS.contains(&kind),
         filters => filters.iter().any(|filter| matches(filter, kind)),
     }

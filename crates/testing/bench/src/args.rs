@@ -36,10 +36,30 @@ pub enum BenchCommand {
     Records(BenchRecordsArgs),
     /// Measure the latency of a ticket view and of a ticket search, without servers.
     Tickets(BenchTicketsArgs),
+    /// Measure the latency of reports about 90 days, without servers.
+    Reports(BenchReportsArgs),
     /// Compare routing across four sites with a single pooled site.
     ///
     /// Reports wait times, abandonment and fairness, using simulated time.
     Routing(BenchRoutingArgs),
+    /// Plan a week of shifts for three sites, and play it through the router.
+    ///
+    /// Reports the solver's time, broken rules, paid hours against a lower bound, the night hours
+    /// saved by planning across sites, and each day's service level in simulated time.
+    Schedule(BenchScheduleArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct BenchScheduleArgs {
+    /// Number of agents at all sites together. The volume grows with it.
+    #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(60..=2_000))]
+    pub agents: u32,
+    /// Seed for the simulated customers.
+    #[arg(long, default_value_t = 1)]
+    pub seed: u64,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    pub output: OutputFormat,
 }
 
 #[derive(Debug, Args)]
@@ -86,6 +106,16 @@ pub struct BenchTicketsArgs {
     /// Number of tickets, each with a description of 25 words.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1_000..=10_000_000))]
     pub tickets: u32,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    pub output: OutputFormat,
+}
+
+#[derive(Debug, Args)]
+pub struct BenchReportsArgs {
+    /// Number of conversations.
+    #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1_000..=4_000_000))]
+    pub conversations: u32,
     /// Output format.
     #[arg(long, value_enum, default_value_t)]
     pub output: OutputFormat,

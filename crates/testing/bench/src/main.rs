@@ -26,7 +26,9 @@ mod idle;
 mod load;
 mod messages;
 mod record_store;
+mod reports;
 mod routing;
+mod schedule;
 mod setup;
 mod streams;
 mod ticket_lists;
@@ -94,7 +96,12 @@ fn run(cli: Cli) -> anyhow::Result<()> {
             let report = on_one_thread(async |_| ticket_lists::run(&args).await)?;
             print(&report, args.output, ticket_lists::lines)
         }
+        BenchCommand::Reports(args) => {
+            let report = on_one_thread(async |_| reports::run(&args).await)?;
+            print(&report, args.output, reports::lines)
+        }
         BenchCommand::Routing(args) => print(&routing::run(&args)?, args.output, routing::lines),
+        BenchCommand::Schedule(args) => print(&schedule::run(&args)?, args.output, schedule::lines),
     }
 }
 

@@ -73,7 +73,8 @@ impl search::Cells for NoConversations {
     }
 }
 
-async fn call<R: Rpc>(methods: &MethodTable, request: &R) -> anyhow::Result<R::Response> {
+/// Calls a service in this process as an admin.
+pub async fn call<R: Rpc>(methods: &MethodTable, request: &R) -> anyhow::Result<R::Response> {
     let Dispatch::Local(handlers) = &methods.get(R::PATH).context(R::PATH)?.dispatch else {
         bail!("{} has no local handler", R::PATH);
     };

@@ -25,6 +25,7 @@ const RECORDED_READS: &[&str] = &[
     "/antiphon.api.v1.SupervisorService/SearchArchive",
     "/antiphon.customers.v1.CustomerService/ExportCustomer",
     "/antiphon.customers.v1.CustomerService/GetCustomerTranscript",
+    "/antiphon.quality.v1.QualityService/GetReviewTranscript",
     "/antiphon.search.v1.SearchService/SearchTranscripts",
 ];
 /// The request fields that name who acts. The server sets them.
@@ -34,6 +35,8 @@ const TARGET_FIELDS: &[&str] = &[
     "ticket_id",
     "article_id",
     "survey_id",
+    "review_id",
+    "training_id",
     "conversation_id",
     "customer_id",
     "merged_customer_id",

@@ -298,7 +298,8 @@ impl Edge {
             .routing_config()
             .ok_or_else(no_routing_config)?;
         let scope = StaffScope::of(call.principal.as_deref());
-        Ok(shifts::shifts(&config, &request, &scope))
+        let plans = router::AgentPlans::read(&self.stats_source().control_records());
+        Ok(shifts::shifts(&config, &plans, &request, &scope))
     }
 
     async fn get_agent(

@@ -47,7 +47,7 @@ pub enum ClusterBackupCommand {
 }
 
 /// How to reach an S3 service.
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 pub struct S3Args {
     /// The URL of an S3-compatible service. Defaults to Amazon S3.
     #[arg(long, value_name = "URL")]

@@ -92,6 +92,8 @@ fn describe_idle_cause(cause: &IdleCause, agent: &str, unreachable_cells: &[Stri
             "No conversations are waiting in the cells that responded.".to_owned()
         }
         Kind::NoWaitingWork => "No conversations are waiting.".to_owned(),
+        Kind::DailyLimit => format!("{agent} has reached their daily load limit."),
+        Kind::ConcurrencyCap => format!("{agent} has reached the concurrency cap for new agents."),
         Kind::NoMatchingWork => {
             format!("{agent} does not meet the requirements of any waiting conversation.")
         }

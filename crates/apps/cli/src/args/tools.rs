@@ -1,14 +1,14 @@
-//! Arguments of operator tools: `completion`, `man`, `config`, `log`, `report`, `support-bundle`
-//! and `whatif`.
+//! Arguments of operator tools: `completion`, `man`, `config`, `log`, `support-bundle` and
+//! `whatif`.
 //!
 //! Only the commands that take `--addr` need a running cluster.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{Args, Subcommand};
 use clap_complete::Shell;
-use cli_core::args::{AddrArgs, ConnectionArgs, parse_duration};
+use cli_core::args::{ConnectionArgs, parse_duration};
 use cli_kit::OutputFormat;
 
 use super::NodeConfigArgs;
@@ -91,68 +91,6 @@ pub enum LogCommand {
     },
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub enum ReportByArg {
-    /// Group by the last queue that the conversation was in.
-    #[default]
-    Queue,
-    /// Group by the customer's site.
-    Site,
-    /// Group by each agent who handled the conversation, with their share of the handle time.
-    Agent,
-    /// Group by the conversation's channel.
-    Channel,
-    /// Group by each topic of the conversation.
-    Topic,
-    /// Group by each customer attribute, such as `level=gold`.
-    Attribute,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub enum ReportOutput {
-    /// Human-readable text.
-    #[default]
-    Table,
-    /// CSV for spreadsheets, with raw totals and durations in milliseconds.
-    Csv,
-    /// JSON for scripts, with the field names of the API.
-    Json,
-}
-
-/// Arguments of `antiphon report`. Days are UTC days.
-#[derive(Debug, Args)]
-pub struct HistoricalReportArgs {
-    /// Dimension to group by.
-    #[arg(long, value_enum, default_value_t)]
-    pub by: ReportByArg,
-    /// Show one row per day for this value of --by, such as one queue or agent. By default, each
-    /// value has one row for the whole period.
-    #[arg(long, default_value = "", hide_default_value = true)]
-    pub name: String,
-    /// Number of days to include, ending today.
-    #[arg(long, default_value_t = 7, value_parser = clap::value_parser!(u32).range(1..=3_650))]
-    pub days: u32,
-    /// First day to include (UTC), such as 2026-12-19.
-    #[arg(long, value_name = "DATE", value_parser = cli_core::date::parse_timestamp, conflicts_with = "days")]
-    pub from: Option<u64>,
-    /// Last day to include (UTC). Defaults to today.
-    #[arg(long, value_name = "DATE", value_parser = cli_core::date::parse_timestamp, requires = "from")]
-    pub to: Option<u64>,
-    /// Service level threshold for all rows: 10s, 20s, 30s, 1m, 2m or 5m.
-    ///
-    /// By default, each queue uses its own threshold and formula, and other dimensions use 20s.
-    #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
-    pub within: Option<Duration>,
-    /// Include test traffic, such as that of `antiphon replay`.
-    #[arg(long)]
-    pub include_synthetic: bool,
-    #[command(flatten)]
-    pub nodes: AddrArgs,
-    /// Output format.
-    #[arg(long, value_enum, default_value_t)]
-    pub output: ReportOutput,
-}
-
 #[derive(Debug, Args)]
 pub struct SupportBundleArgs {
     /// Output file, which must not exist. Defaults to `antiphon-support-CLUSTER-TIMESTAMP.tar.gz`.
@@ -188,6 +126,23 @@ pub struct WhatifArgs {
     /// that file exists.
     #[arg(long, env = "ANTIPHON_CONFIG", value_name = "FILE")]
     pub config: Option<PathBuf>,
+    /// Read a backup from this directory or `s3://BUCKET/PREFIX` instead of a data directory.
+    ///
+    /// A backup does not record agents' sessions, so they are inferred from their conversations.
+    /// Repeat this option if cells have their own destinations.
+    #[arg(long, value_name = "URL", conflicts_with = "data")]
+    pub backup: Vec<String>,
+    /// The backup's ID. Defaults to the newest complete backup.
+    #[arg(long, value_name = "BACKUP", requires = "backup")]
+    pub backup_id: Option<String>,
+    /// A file that contains the recovery key. Defaults to `ANTIPHON_RECOVERY_KEY`, or to a prompt.
+    #[arg(long, value_name = "FILE", requires = "backup")]
+    pub recovery_key_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub s3: cli_services::args::S3Args,
+    /// Also write a self-contained HTML report with charts to this file.
+    #[arg(long, value_name = "FILE")]
+    pub html: Option<PathBuf>,
     /// Simulated round-trip time between sites, from 1 to 1000 ms.
     #[arg(long, default_value_t = 100, value_name = "MS", value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub round_trip_ms: u32,

@@ -280,7 +280,9 @@ pub fn ineligible_reason_label(why: IneligibleReason) -> &'static str {
         IneligibleReason::MissingRequirement => "lacks",
         IneligibleReason::QueuePaused => "queue is paused",
         IneligibleReason::WaitingForOtherAgent => "reserved for other agents",
-        IneligibleReason::OffShift => "off shift or near end of shift",
+        IneligibleReason::OffShift => {
+            "off shift, near end of shift, on a break or at the daily limit"
+        }
         IneligibleReason::Residency => "excluded by data residency",
         IneligibleReason::ContractLimit => {
             "outsourcer contract limit reached (outsourced_max, outsourced_per_hour)"

@@ -47,7 +47,8 @@ fn offline(command: impl AsyncFnOnce(&Env) -> Result<Exit, CliError>) -> Result<
     production.block_on(command(&production.env()))
 }
 
-fn failure(error: BackupError) -> CliError {
+/// Converts an error into a message with a reason and a next step.
+pub fn failure(error: BackupError) -> CliError {
     let list = "antiphon backup list --from URL";
     let (reason, hint) = match &error {
         BackupError::Damaged(_) => (
@@ -120,7 +121,8 @@ fn recovery_key(file: Option<&Path>) -> Result<RecoveryKey, CliError> {
     text.parse().map_err(CliError::usage)
 }
 
-async fn open(env: &Env, args: &StoredBackupArgs) -> Result<StoredBackup, CliError> {
+/// Opens the backup that the arguments name, and asks for the recovery key if necessary.
+pub async fn open(env: &Env, args: &StoredBackupArgs) -> Result<StoredBackup, CliError> {
     let sources = sources(env, &args.sources).await?;
     let key = recovery_key(args.recovery_key_file.as_deref())?;
     sources

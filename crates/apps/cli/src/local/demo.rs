@@ -15,9 +15,16 @@ mod sample;
 mod seed;
 mod seed_bots;
 mod seed_channels;
+mod seed_coaching;
+mod seed_forecasting;
+mod seed_intraday;
 mod seed_knowledge;
+mod seed_quality;
+mod seed_regions;
+mod seed_reporting;
 mod seed_surveys;
 mod seed_tickets;
+mod seed_workforce;
 
 use std::time::Duration;
 

@@ -13,7 +13,7 @@ import { hasRole, me } from "./session.js";
 
 /**
  * @typedef {object} Screen
- * @property {"desk" | "tickets" | "team" | "customers" | "knowledge" | "conversations" | "wallboard" | "surveys" | "incidents" | "search" | "cluster" | "settings"} name The first segment of its path.
+ * @property {"desk" | "tickets" | "team" | "customers" | "knowledge" | "conversations" | "wallboard" | "reports" | "forecast" | "schedule" | "quality" | "coaching" | "surveys" | "incidents" | "search" | "cluster" | "settings"} name The first segment of its path.
  * @property {import("../components/icon.js").IconName} icon
  * @property {"ROLE_AGENT" | "ROLE_SUPERVISOR" | "ROLE_ADMIN"} role The lowest role that may open it.
  * @property {() => Promise<ScreenModule>} load
@@ -28,6 +28,11 @@ export const SCREENS = [
   { name: "knowledge", icon: "book-open", role: "ROLE_AGENT", load: () => import("../knowledge/index.js") },
   { name: "conversations", icon: "messages-square", role: "ROLE_SUPERVISOR", load: () => import("../conversations/index.js") },
   { name: "wallboard", icon: "layout-dashboard", role: "ROLE_SUPERVISOR", load: () => import("../wallboard/index.js") },
+  { name: "reports", icon: "chart-column", role: "ROLE_SUPERVISOR", load: () => import("../reports/index.js") },
+  { name: "forecast", icon: "trending-up", role: "ROLE_SUPERVISOR", load: () => import("../forecast/index.js") },
+  { name: "schedule", icon: "calendar-days", role: "ROLE_AGENT", load: () => import("../schedule/index.js") },
+  { name: "quality", icon: "badge-check", role: "ROLE_AGENT", load: () => import("../quality/index.js") },
+  { name: "coaching", icon: "graduation-cap", role: "ROLE_AGENT", load: () => import("../coaching/index.js") },
   { name: "surveys", icon: "star", role: "ROLE_SUPERVISOR", load: () => import("../surveys/index.js") },
   { name: "incidents", icon: "siren", role: "ROLE_AGENT", load: () => import("../incidents/index.js") },
   { name: "search", icon: "search", role: "ROLE_AGENT", load: () => import("../search/index.js") },

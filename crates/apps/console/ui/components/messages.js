@@ -3,6 +3,8 @@ import { translator } from "../lib/i18n.js";
 export const t = translator({
   auditReason: { en: "Reason, for the audit log", de: "Grund für das Audit-Protokoll", "zh-Hans": "原因（记入审计日志）", "zh-Hant": "原因（記入稽核紀錄）" },
   cancel: { en: "Cancel", de: "Abbrechen", "zh-Hans": "取消", "zh-Hant": "取消" },
+  chart: { en: "chart", de: "Diagramm", "zh-Hans": "图表", "zh-Hant": "圖表" },
+  chartKeys: { en: "Use the left and right arrow keys to read the values.", de: "Lesen Sie die Werte mit den Pfeiltasten links und rechts.", "zh-Hans": "使用左右方向键读取数值。", "zh-Hant": "使用左右方向鍵讀取數值。" },
   close: { en: "Close", de: "Schließen", "zh-Hans": "关闭", "zh-Hant": "關閉" },
   errorClosed: { en: "This conversation has ended.", de: "Diese Unterhaltung ist beendet.", "zh-Hans": "此会话已结束。", "zh-Hant": "此對話已結束。" },
   errorConflict: { en: "Another person changed this in the meantime. Reload it and try again.", de: "Eine andere Person hat dies inzwischen geändert. Laden Sie neu und versuchen Sie es erneut.", "zh-Hans": "其他人已修改此内容。请重新加载后再试。", "zh-Hant": "其他人已修改此內容。請重新載入後再試。" },
@@ -18,5 +20,8 @@ export const t = translator({
   notPermitted: { en: "You do not have access", de: "Sie haben keinen Zugriff", "zh-Hans": "您没有访问权限", "zh-Hant": "您沒有存取權限" },
   partial: { en: "Some data is missing, because {cells} did not answer.", de: "Einige Daten fehlen, weil {cells} nicht geantwortet hat.", "zh-Hans": "{cells} 未响应，部分数据缺失。", "zh-Hant": "{cells} 未回應，部分資料缺漏。" },
   retry: { en: "Try again", de: "Erneut versuchen", "zh-Hans": "重试", "zh-Hant": "重試" },
+  sampleData: { en: "Sample data", de: "Beispieldaten", "zh-Hans": "示例数据", "zh-Hant": "範例資料" },
   save: { en: "Save", de: "Speichern", "zh-Hans": "保存", "zh-Hant": "儲存" },
+  viewAsChart: { en: "View as chart", de: "Als Diagramm anzeigen", "zh-Hans": "以图表查看", "zh-Hant": "以圖表檢視" },
+  viewAsTable: { en: "View as table", de: "Als Tabelle anzeigen", "zh-Hans": "以表格查看", "zh-Hant": "以表格檢視" },
 });

@@ -27,10 +27,11 @@ function interleave(entries) {
  * @param {{
  *   conversation: api.ConversationSummary, items: api.TranscriptItem[], notes: api.InternalNote[],
  *   unsent?: Unsent[], readSequence?: number, typing?: string, delivery?: channels.GetDeliveryResponse,
- *   readings?: Map<Int64, import("./transcript-rows.js").Reading>,
- * }} props `readSequence` is how far the customer has read, and `typing` names the participant who is typing.
+ *   readings?: Map<Int64, import("./transcript-rows.js").Reading>, annotate?: (item: api.TranscriptItem) => import("../lib/preact.js").Children,
+ * }} props `readSequence` is how far the customer has read, and `typing` names the participant who is typing. `annotate` renders
+ * something below each message.
  */
-export function Transcript({ conversation, items, notes, unsent = [], readSequence, typing, delivery, readings }) {
+export function Transcript({ conversation, items, notes, unsent = [], readSequence, typing, delivery, readings, annotate }) {
   const entries = useMemo(() => interleave([...items, ...notes, ...(delivery?.changes ?? [])]), [items, notes, delivery]);
   const log = useRef(/** @type {HTMLElement | null} */ (null));
   // While the reader has scrolled up, this is the index of the first rendered entry, which then stays in place.
@@ -81,7 +82,8 @@ export function Transcript({ conversation, items, notes, unsent = [], readSequen
   const read = readSequence === undefined ? undefined : Math.max(readSequence, answered);
   const { conversationId, language: lang, asynchronous: foldsQuotes } = conversation;
   const context = { conversationId, lang, foldsQuotes, readSequence: read, delivery, readings };
-  const rows = [...entries.slice(start).map((entry) => row(entry, context)), ...unsent.map((it) => unsentRow(it, context))];
+  const annotation = (/** @type {Entry} */ entry) => (annotate && "sequence" in entry && entry.message ? [annotate(entry)] : []);
+  const rows = [...entries.slice(start).flatMap((entry) => [row(entry, context), ...annotation(entry)]), ...unsent.map((it) => unsentRow(it, context))];
   return html`<div class="transcript">
     <div ref=${log} class="scroll" role="log" aria-label=${t("transcript")} tabindex="0" onScroll=${onScroll}>
       ${start > 0 && html`<button type="button" class="btn small earlier" onClick=${showEarlier}>${t("showEarlier")}</button>`}

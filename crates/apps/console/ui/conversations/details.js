@@ -14,6 +14,7 @@ import { connection } from "../lib/connection.js";
 import { dateTime } from "../lib/format.js";
 import { useQuery, useTick } from "../lib/hooks.js";
 import { html, signal } from "../lib/preact.js";
+import { RegionCard } from "../regions/card.js";
 import { CustomerTickets } from "../tickets/customer.js";
 import { Annotations } from "./annotations.js";
 import { fact, localTime } from "./facts.js";
@@ -91,6 +92,7 @@ function Customer({ conversation }) {
   const query = useQuery(load, [conversationId], hasEnded(conversation) ? 0 : PROFILE_POLL_MS);
   const profile = query.data?.customer;
   return html`<${Identity} conversation=${conversation} profile=${profile} />
+    <${RegionCard} account=${conversation.account} />
     <${CustomerTickets} conversationId=${conversationId} />
     <${Visitor} conversation=${conversation} />
     ${profile

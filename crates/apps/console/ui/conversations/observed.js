@@ -11,6 +11,7 @@ import { inbox } from "../desk/inbox.js";
 import { connection } from "../lib/connection.js";
 import { duration } from "../lib/format.js";
 import { html, useEffect, useMemo } from "../lib/preact.js";
+import { ReviewButton } from "../quality/start.js";
 import { Actions } from "./actions.js";
 import { Composer } from "./composer.js";
 import { Details } from "./details.js";
@@ -31,7 +32,7 @@ function Header({ reading: { conversation, items }, delivery, onChange }) {
       <div class="row"><h2 class="clip">${plain(customerName(conversation))}</h2><${StateBadge} conversation=${conversation} /></div>
       <p class="clip muted sm">${facts.map((fact, at) => html`${at > 0 && " · "}${plain(fact)}`)}</p>
     </div>
-    ${hasRole("ROLE_SUPERVISOR") && html`<${Actions} conversation=${conversation} onDone=${onChange} />`}
+    ${hasRole("ROLE_SUPERVISOR") && html`<${ReviewButton} conversation=${conversation} /><${Actions} conversation=${conversation} onDone=${onChange} />`}
   </header>`;
 }
 

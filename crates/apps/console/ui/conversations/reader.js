@@ -16,11 +16,20 @@ const NO_ACCESS = new Set(["CONVERSATION_NOT_FOUND", "CONVERSATION_LOST", "PERMI
 const append = (old, added) => (added.length > 0 ? [...old, ...added] : old);
 
 /** Reads what follows `known`, and returns both. @param {string} id @param {Reading | undefined} known @param {AbortSignal} signal */
-export async function readOn(id, known, signal) {
+export function readOn(id, known, signal) {
+  return readPages((cursor) => connection.call("SupervisorService/GetTranscript", { conversationId: id, pageSize: 1000, ...cursor }, { signal }), known);
+}
+
+/**
+ * Like `readOn`, from any source of pages.
+ * @param {(cursor: {afterSequence: Int64 | number, afterNote: Int64 | number}) => Promise<api.SupervisorServiceGetTranscriptResponse>} load
+ * @param {Reading} [known]
+ */
+export async function readPages(load, known) {
   let [items, notes] = [known?.items ?? [], known?.notes ?? []];
   for (;;) {
     const cursor = { afterSequence: items.at(-1)?.sequence ?? 0, afterNote: notes.at(-1)?.number ?? 0 };
-    const page = await connection.call("SupervisorService/GetTranscript", { conversationId: id, pageSize: 1000, ...cursor }, { signal });
+    const page = await load(cursor);
     [items, notes] = [append(items, page.items), append(notes, page.notes)];
     if (page.hasMore || page.hasMoreNotes) continue;
     return { conversation: /** @type {api.ConversationSummary} */ (page.conversation), items, notes };

@@ -15,8 +15,9 @@ import { t } from "./messages.js";
 const SCOPES = [
   "agents:write", "audit:read", "bots:write", "channels:read", "channels:write", "cluster:read", "cluster:write",
   "conversations:write", "customers:read", "customers:write", "events:read", "incidents:read", "incidents:write",
-  "knowledge:read", "knowledge:write", "supervisor:read", "supervisor:write", "surveys:read", "tickets:read",
-  "tickets:write", "webhooks:read", "webhooks:write",
+  "knowledge:read", "knowledge:write", "quality:read", "quality:write", "reports:read", "reports:write",
+  "supervisor:read", "supervisor:write", "surveys:read", "tickets:read",
+  "tickets:write", "webhooks:read", "webhooks:write", "workforce:read", "workforce:write",
 ];
 const DAY_MS = 86_400_000;
 

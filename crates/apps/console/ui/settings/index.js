@@ -9,6 +9,7 @@ import { icon } from "../components/icon.js";
 import { t as common } from "../components/messages.js";
 import { Empty } from "../components/states.js";
 import { html, useLayoutEffect, useRef } from "../lib/preact.js";
+import { RegionSettings } from "../regions/settings.js";
 import { SurveySettings } from "../surveys/settings.js";
 import { ApiKeys } from "./api-keys.js";
 import { Audit } from "./audit.js";
@@ -69,6 +70,7 @@ function sectionGroups() {
       { name: "rejected", title: channels("rejected"), icon: "mail-warning", View: Rejected },
       { name: "hotlines", title: channels("hotlines"), icon: "phone", View: Hotlines },
       { name: "callbacks", title: channels("callbacks"), icon: "phone-outgoing", View: Callbacks },
+      { name: "regions", title: app("regions"), icon: "globe", View: RegionSettings },
       { name: "surveys", title: app("surveys"), icon: "star", View: SurveySettings },
       { name: "attachments", title: channels("attachments"), icon: "paperclip", View: Attachments },
     ] },

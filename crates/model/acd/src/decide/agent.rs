@@ -7,7 +7,7 @@ use super::lease::{
     end_session, mark_alive, release_waiting, withdraw_not_ready, withdraw_unskilled,
 };
 use super::{RETRY_MS, check_length, check_session, clear_missed_offers};
-use crate::agent::{AssignmentOverride, DEVICES_MAX, StatusOverride};
+use crate::agent::{Agent, AssignmentOverride, DEVICES_MAX, StatusOverride};
 use crate::command::{
     ASSIGNMENT_SKILLS_MAX, AgentAssignment, AgentStatus, LeaseState, LogIn, LogOut, ReassignAgent,
     SetStatus, SignOutAgent,
@@ -16,6 +16,7 @@ use crate::event::IdempotencyScope;
 use crate::event_batch::{EventBatch, IdempotentRequest};
 use crate::fingerprint::{Fingerprint, hash_reassign};
 use crate::idempotency::{IdempotencyRecord, Principal, find_reply};
+use crate::limits::SetLimits;
 use crate::refusal::Refusal;
 use crate::reply::{CommandResult, LoggedIn};
 use crate::state::State;
@@ -479,6 +480,23 @@ fn validate_assignment(
     Ok(())
 }
 
+/// Replaces an agent's limits. Open offers stand, unless they needed a skill that is withdrawn.
+pub(super) fn set_limits(batch: &mut EventBatch<'_>, set: &SetLimits) -> CommandResult {
+    let (state, name) = (batch.state, &set.agent);
+    let Some(agent) = state.agent(name).filter(|it| !it.has_limits(&set.limits)) else {
+        return CommandResult::Nothing;
+    };
+    let mut changed = Agent::clone(agent);
+    changed.set_limits(&set.limits);
+    if let Some(configured) = state.routing_config().and_then(|it| it.agents.get(name)) {
+        withdraw_unskilled(batch, name, &changed.profile_from(configured));
+    }
+    if let Some(agent) = batch.agent_mut(name) {
+        agent.limits = changed.limits;
+    }
+    CommandResult::Nothing
+}
+
 pub(super) fn reassign_agent(
     batch: &mut EventBatch<'_>,
     action: &ReassignAgent,
@@ -499,8 +517,10 @@ pub(super) fn reassign_agent(
     validate_assignment(batch, action, &assignment)?;
     let config_version = batch.state.meta.config_version;
     let config = batch.state.routing_config();
-    if let Some(configured) = config.and_then(|config| config.agents.get(name)) {
-        withdraw_unskilled(batch, name, &assignment.apply_to(configured));
+    let configured = config.and_then(|config| config.agents.get(name));
+    if let Some((agent, configured)) = batch.state.agent(name).zip(configured) {
+        let earned = agent.with_earned_skills(configured);
+        withdraw_unskilled(batch, name, &assignment.apply_to(&earned));
     }
     if let Some(agent) = batch.agent_mut(name) {
         agent.assignment_override = (assignment != AgentAssignment::default()).then(|| {

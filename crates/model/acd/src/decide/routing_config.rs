@@ -6,6 +6,8 @@
 //! that conversation. The `topology` crate validates configurations, and `evolve::routing_config`
 //! applies them.
 
+use std::borrow::Cow;
+
 use super::eligibility::is_skilled;
 use super::handling::end_wrap_up;
 use super::lease::{ReleaseScope, release_waiting, release_waiting_where};
@@ -60,13 +62,17 @@ fn effective_profile<'s>(
     state: &'s State,
     config: &'s RoutingConfig,
     name: &AgentId,
-) -> Option<&'s AgentProfile> {
+) -> Option<Cow<'s, AgentProfile>> {
     let agent = state.agents.get(name);
     let previous = state.routing_config().map(|previous| &**previous);
     let moved = agent.and_then(|agent| agent.assignment_override.as_deref());
     let stays = moved.is_some_and(|moved| moved.survives(name, previous, config));
     let configured = config.agents.get(name).filter(|_| !stays);
-    configured.or(agent.map(|agent| &*agent.profile))
+    match (agent, configured) {
+        (Some(agent), Some(configured)) => Some(agent.with_earned_skills(configured)),
+        (Some(agent), None) => Some(Cow::Borrowed(&*agent.profile)),
+        (None, configured) => configured.map(Cow::Borrowed),
+    }
 }
 
 /// Returns true if the new routing configuration does not allow the agent's site to serve this
@@ -111,7 +117,7 @@ fn rescind_invalid_offers(batch: &mut EventBatch<'_>, config: &RoutingConfig) {
             let profile = effective_profile(state, config, name);
             let is_removed = is_local && !config.agents.contains_key(*name);
             is_removed
-                || profile.is_some_and(|found| !may_serve((state, config), conversation, found))
+                || profile.is_some_and(|found| !may_serve((state, config), conversation, &found))
         });
         let ended: Vec<&AgentId> = ended.collect();
         rescind(batch, conversation, offered, &ended);
@@ -124,7 +130,7 @@ fn rescind_invalid_offers(batch: &mut EventBatch<'_>, config: &RoutingConfig) {
 fn requeue_residency_violations(batch: &mut EventBatch<'_>, config: &RoutingConfig) {
     let state = batch.state;
     for (name, index) in &state.indexes.agents {
-        let Some(profile) = effective_profile(state, config, name) else {
+        let Some(profile) = &effective_profile(state, config, name) else {
             continue;
         };
         end_detached(batch, name, |one| {
@@ -161,7 +167,8 @@ fn requeue_residency_violations(batch: &mut EventBatch<'_>, config: &RoutingConf
 fn release_unservable(batch: &mut EventBatch<'_>, config: &RoutingConfig) {
     let state = batch.state;
     for (name, configured) in &config.agents {
-        let profile = effective_profile(state, config, name).unwrap_or(configured);
+        let profile = effective_profile(state, config, name);
+        let profile = profile.as_deref().unwrap_or(configured);
         release_waiting_where(batch, name, |conversation: &Conversation| {
             let channel = config.channels.get(&conversation.channel);
             let channel = channel.unwrap_or(&UNKNOWN_CHANNEL);

@@ -7,14 +7,13 @@ use std::sync::Arc;
 
 use mutants::mutant;
 
-use crate::agent::{Agent, AssignmentOverride};
+use crate::agent::Agent;
 use crate::capacity::{LoadRatio, is_eligible};
 use crate::command::LeaseState;
 use crate::conversation::Phase;
 use crate::meta::{EXTENSIONS_MAX, TimerExtension};
 use crate::state::State;
 use types::ids::{AgentId, ChannelId, LogIndex, QueueId};
-use types::routing_config::AgentProfile;
 
 impl State {
     pub(super) fn set_agent(&mut self, agent: &Arc<Agent>) {
@@ -41,12 +40,11 @@ impl State {
                 false => before.assignment_override.clone(),
             })
             .filter(|moved| moved.config_version == active_version);
-        let assignment_changed = record.assignment_override != before.assignment_override;
+        let assignment_changed = record.assignment_override != before.assignment_override
+            || record.earned_skills().ne(before.earned_skills());
         if assignment_changed {
-            if let Some(profile) =
-                self.profile_with_override(name, record.assignment_override.as_deref())
-            {
-                record.profile = Arc::new(profile);
+            if let Some(configured) = self.routing_config().and_then(|it| it.agents.get(name)) {
+                record.profile = Arc::new(record.profile_from(configured).into_owned());
             }
             self.indexes.classes.profiles_changed();
             self.indexes.staffing.config_changed();
@@ -101,20 +99,6 @@ impl State {
         for new in &record.wrap_ups {
             index.load.take(&new.channel, new.units);
         }
-    }
-
-    /// Returns an agent's profile in the active routing configuration, with a supervisor's
-    /// assignment override applied.
-    fn profile_with_override(
-        &self,
-        name: &AgentId,
-        moved: Option<&AssignmentOverride>,
-    ) -> Option<AgentProfile> {
-        let profile = self.routing_config()?.agents.get(name)?;
-        Some(moved.map_or_else(
-            || profile.clone(),
-            |moved| moved.assignment.apply_to(profile),
-        ))
     }
 
     /// Records that the current entry offers work to a local agent, and updates their login ramp-up

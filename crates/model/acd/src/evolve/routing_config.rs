@@ -167,14 +167,13 @@ impl State {
                     record.retired = false;
                     let kept = record.assignment_override.take();
                     let mut kept = kept.filter(|moved| moved.survives(name, previous, config));
-                    let overridden = kept.as_mut().map(|moved| {
+                    if let Some(moved) = &mut kept {
                         moved.config_version = adopted.version;
-                        moved.assignment.apply_to(profile)
-                    });
+                    }
                     record.assignment_override = kept;
-                    let profile = overridden.as_ref().unwrap_or(profile);
+                    let profile = record.profile_from(profile);
                     if *record.profile != *profile {
-                        record.profile = Arc::new(profile.clone());
+                        record.profile = Arc::new(profile.into_owned());
                     }
                 }
                 None => {

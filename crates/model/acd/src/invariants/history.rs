@@ -220,6 +220,7 @@ fn label(command: &Command) -> &'static str {
         Command::PauseQueue(_) => "pause queue",
         Command::ResumeQueue(_) => "resume queue",
         Command::OverflowQueue(_) => "overflow queue",
+        Command::SetLimits(_) => "set limits",
         Command::SetShift(_) => "set shift",
         Command::RequestRemoteAgent(_) => "start remote agent request",
         Command::RemoteRequestAnswered(_) => "remote agent request answered",

@@ -149,7 +149,17 @@ pub fn is_available(
     // This uses the indexed count of outsourced work, which `indexes_consistent` checks against the
     // records.
     let within_contract = !state.is_contract_full(agent);
-    is_ready(agent) && !pauses && within_contract && has_capacity(state, agent, work, channel)
+    let within_limits = agent.limits.as_deref().is_none_or(|active| {
+        let at_once = work.len() as u64;
+        let today = agent.handled.saturating_sub(active.handled_before) + at_once;
+        let is_below = |count, limit: Option<u32>| limit.is_none_or(|it| count < u64::from(it));
+        is_below(at_once, active.limits.concurrent_max) && is_below(today, active.limits.daily_max)
+    });
+    is_ready(agent)
+        && !pauses
+        && within_contract
+        && within_limits
+        && has_capacity(state, agent, work, channel)
 }
 
 /// Returns how many more conversations on a channel an agent could take, up to 64.

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use acd::agent::AssignmentOverride;
 use acd::command::{AgentAssignment, ReassignAgent};
 use proto_internal::store::v1 as pb;
-use types::ids::RoutingConfigVersion;
+use types::ids::{RoutingConfigVersion, SkillId};
 use types::routing_config::Level;
 
 use crate::error::CodecError;
@@ -18,29 +18,35 @@ use crate::routing_config::{from_wire, to_wire};
 
 type DecodeResult<T> = Result<T, CodecError>;
 
+pub(super) fn skills_to_wire(skills: &BTreeMap<SkillId, Level>) -> Vec<pb::NamedCount> {
+    let rows = skills.iter().map(|(skill, level)| pb::NamedCount {
+        id: skill.to_string(),
+        count: level.0.into(),
+    });
+    rows.collect()
+}
+
+pub(super) fn skills(
+    rows: &[pb::NamedCount],
+    field: &'static str,
+) -> DecodeResult<BTreeMap<SkillId, Level>> {
+    let skill =
+        |row: &pb::NamedCount| Ok((name(&row.id, field)?, Level(narrow_u8(row.count, field)?)));
+    rows.iter().map(skill).collect()
+}
+
 fn assignment_to_wire(assignment: &AgentAssignment) -> pb::AgentAssignment {
-    let skills = assignment
-        .skills
-        .iter()
-        .map(|(skill, level)| pb::NamedCount {
-            id: skill.to_string(),
-            count: level.0.into(),
-        });
     let pool = assignment.pool.map_or(pb::Pool::Unspecified, to_wire::pool);
     pb::AgentAssignment {
         team: assignment.team.clone(),
         pool: pool.into(),
-        skills: skills.collect(),
+        skills: skills_to_wire(&assignment.skills),
     }
 }
 
 fn assignment(stored: Option<&pb::AgentAssignment>) -> DecodeResult<AgentAssignment> {
     let stored = required(stored, "assignment")?;
-    let mut skills = BTreeMap::new();
-    for row in &stored.skills {
-        let level = Level(narrow_u8(row.count, "assignment.skills")?);
-        skills.insert(name(&row.id, "assignment.skills")?, level);
-    }
+    let skills = skills(&stored.skills, "assignment.skills")?;
     Ok(AgentAssignment {
         team: stored.team.clone(),
         pool: match stored.pool {

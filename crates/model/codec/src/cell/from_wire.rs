@@ -84,6 +84,7 @@ fn command(stored: &Stored) -> DecodeResult<Command> {
         Stored::Assign(cmd) => Command::Assign(assign(cmd)?),
         Stored::PauseQueue(cmd) => Command::PauseQueue(queue_action(cmd)?),
         Stored::ResumeQueue(cmd) => Command::ResumeQueue(queue_action(cmd)?),
+        Stored::SetAgentLimits(set) => Command::SetLimits(super::limits::set_limits(set)?),
         Stored::SetShift(set) => Command::SetShift(set_shift(set)?),
         Stored::OverflowQueue(action) => Command::OverflowQueue(overflow_queue(action)?),
         Stored::StartRemoteRequest(action) => {

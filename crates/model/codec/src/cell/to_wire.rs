@@ -84,6 +84,7 @@ fn command(command: &Command) -> Stored {
         Command::Assign(cmd) => Stored::Assign(assign(cmd)),
         Command::PauseQueue(cmd) => Stored::PauseQueue(queue_action(cmd)),
         Command::ResumeQueue(cmd) => Stored::ResumeQueue(queue_action(cmd)),
+        Command::SetLimits(set) => Stored::SetAgentLimits(super::limits::set_limits_to_wire(set)),
         Command::SetShift(set) => Stored::SetShift(set_shift(set)),
         Command::OverflowQueue(cmd) => Stored::OverflowQueue(overflow_queue(cmd)),
         Command::RequestRemoteAgent(cmd) => {

@@ -37,6 +37,7 @@ use crate::cell::from_wire::{
     agent_status, blocked_queues, lease_state, optional_cell, owned_buckets, shift,
     versioned_routing_config,
 };
+use crate::cell::limits::active_limits;
 use crate::error::{CodecError, check_format, check_machine_version};
 use crate::ids::{
     bad_enum, checkpoint_hashes, conversation as conversation_id, digest, name, narrow_u8, offer,
@@ -303,6 +304,7 @@ fn agent(stored: &pb::AgentRecord) -> DecodeResult<Agent> {
             .as_ref()
             .map(assignment_override)
             .transpose()?,
+        limits: stored.limits.as_ref().map(active_limits).transpose()?,
         retired: stored.removed,
         session: stored.session.map(Session),
         session_since: CellTime(stored.session_since_ms),

@@ -25,6 +25,7 @@ use crate::cell::cross_cell::{
     inbound_reservations_to_wire, outbound_requests_to_wire, remote_agent_to_wire,
     reservation_reply_to_wire,
 };
+use crate::cell::limits::active_limits_to_wire;
 use crate::cell::to_wire::{agent_status, lease_state, owned_buckets, versioned_routing_config};
 use crate::ids::{
     checkpoint_to_wire, conversation_to_wire, digest_to_wire, offer_to_wire, request_id_to_wire,
@@ -216,6 +217,7 @@ pub(crate) fn agent(agent: &Agent) -> pb::AgentRecord {
     pb::AgentRecord {
         profile: Some(agent_to_wire(agent.name.to_string(), &agent.profile)),
         removed: agent.retired,
+        limits: agent.limits.as_deref().map(active_limits_to_wire),
         wrap_ups: agent.wrap_ups.iter().map(detached_wrap_up).collect(),
         session: agent.session.map(|session| session.0),
         session_since_ms: agent.session_since.0,

@@ -7,6 +7,7 @@ use acd::Cell;
 use acd::command::{Command, Entry, Open};
 use acd::conversation::Phase;
 use acd::cross_cell::RemoteRequestStage;
+use acd::limits::{Limits, SetLimits};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use topology::abandon::AbandonedCell;
@@ -23,7 +24,7 @@ use types::ids::{
     AccountId, CellId, CellTime, CustomerKey, LogIndex, MachineVersion, NodeId, RequestId,
     RoutingConfigVersion, SiteId, StaffId,
 };
-use types::routing_config::{Residency, VersionedRoutingConfig};
+use types::routing_config::{Level, Residency, VersionedRoutingConfig};
 use types::version::NEWEST_VERSION;
 
 use super::history::History;
@@ -221,6 +222,27 @@ fn newer_snapshot_format_is_rejected() {
             supported: 1
         })
     );
+}
+
+#[test]
+fn agent_limits_survive_a_snapshot() {
+    let mut cell = History::new().cell;
+    let limits = Limits {
+        concurrent_max: Some(2),
+        daily_max: Some(40),
+        day: 20_270_101,
+        skills: [("account".parse().expect("well formed"), Level(3))].into(),
+    };
+    let agent = "li-wei".parse().expect("well formed");
+    let entry = Entry {
+        at: CellTime(1),
+        wall_ms: 1,
+        command: Command::SetLimits(SetLimits { agent, limits }),
+        txn: None,
+    };
+    cell.apply(LogIndex(cell.applied().0 + 1), &entry);
+    assert!(cell.state().agents().any(|agent| agent.limits.is_some()));
+    assert!(decode_cell(&chunks(&cell)).expect("the snapshot decodes") == cell);
 }
 
 #[test]

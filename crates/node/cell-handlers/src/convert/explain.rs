@@ -262,6 +262,8 @@ fn idle_cause(state: StateAt<'_>, cause: &IdleCause<'_>) -> api::IdleCause {
             reason: (*reason).to_owned(),
             ..of(Kind::NotReadyNext)
         },
+        IdleCause::DailyLimit => of(Kind::DailyLimit),
+        IdleCause::ConcurrencyCap => of(Kind::ConcurrencyCap),
         IdleCause::NoWaitingWork => of(Kind::NoWaitingWork),
         IdleCause::NoMatchingWork => of(Kind::NoMatchingWork),
     }

@@ -11,15 +11,17 @@ use types::routing_config::{
 };
 
 use super::*;
+use crate::SteadyState as _;
 use crate::arrival_profile::ArrivalProfile;
-use crate::erlang::QueueModel;
 use crate::scenario::{Scenario, SimulationSetup, name};
 use crate::simulator::simulate_observed;
 use crate::workload::{
     ConversationScript, DutyChange, DutyStatus, OfferResponseKind, QueuePauseChange, Reassignment,
     ScriptedAction, ScriptedActionKind, ScriptedOfferResponse,
 };
+use erlang::QueueModel;
 
+mod accuracy_test;
 mod last_agent_test;
 mod nodes_test;
 
@@ -130,6 +132,9 @@ fn unchanged_config_reproduces_actual_outcomes() {
     );
     assert_eq!(report.baseline, report.actual);
     assert_eq!(report.changed, report.actual);
+    assert_eq!(report.warnings, [""; 0]);
+    let slices = report.actual.timeline.iter();
+    assert_eq!(slices.map(|it| it.arrived).sum::<u64>(), report.customers);
     let decisions = recorder.decisions();
     assert!(decisions.choices > 0);
     assert_eq!(

@@ -101,7 +101,7 @@ pub(super) struct ContactRecord {
 
 impl ContactRecord {
     /// Creates the record of a new contact.
-    fn new(inputs: RoutingInputs, arrived_ms: Option<u64>, at: CellTime) -> Self {
+    pub(super) fn new(inputs: RoutingInputs, arrived_ms: Option<u64>, at: CellTime) -> Self {
         Self {
             inputs,
             arrived_ms,
@@ -127,6 +127,17 @@ pub(super) struct RecordedAgent {
     status: DutyStatus,
     /// Whether the agent has missed offers and shown no activity since.
     has_missed: bool,
+}
+
+impl RecordedAgent {
+    pub(super) fn signed_out(site: SiteId) -> Self {
+        Self {
+            site,
+            since_ms: 0,
+            status: DutyStatus::LogOut,
+            has_missed: false,
+        }
+    }
 }
 
 /// The history extracted from one cell's log.
@@ -618,7 +629,7 @@ impl CellHistory {
 
 /// Returns the head start in the queue that was requested for a conversation in addition to its
 /// channel account's own, in milliseconds of waiting time.
-fn boost_ms(state: &State, found: &Conversation) -> u64 {
+pub(super) fn boost_ms(state: &State, found: &Conversation) -> u64 {
     let config = state.routing_config();
     let account = config.and_then(|config| config.channel_accounts.get(&found.account));
     let own_ms = account.map_or(0, |account| account.boost_ms);

@@ -4,8 +4,10 @@
 //! them again, possibly under different rules. The customer, arrival time and wait are tracked in
 //! `cell_history`.
 
+use std::ops::Range;
+
 use acd::command::{Actor, AgentTarget, Command, TransferTarget};
-use acd::conversation::{Ending, Phase};
+use acd::conversation::{Conversation, Ending, Phase};
 use acd::event::Event;
 use acd::queue_stats::OfferOutcome;
 use acd::transcript::{Author, HoldReason, ItemKind, RequeueReason};
@@ -82,6 +84,8 @@ pub(super) struct DefaultDurations {
 #[derive(Debug, Clone)]
 pub(super) struct ConversationTimeline {
     offers: Vec<RecordedOffer>,
+    /// The times to accept that a transcript shows, in milliseconds. Empty if `offers` is known.
+    stored_accepts_ms: Vec<u64>,
     segments: Vec<TimelineSegment>,
     state: HandlingState,
     has_replied: bool,
@@ -96,6 +100,7 @@ impl ConversationTimeline {
     pub(super) fn new(since: CellTime) -> Self {
         Self {
             offers: Vec::new(),
+            stored_accepts_ms: Vec::new(),
             segments: vec![TimelineSegment::new(since, None)],
             state: HandlingState::Waiting,
             has_replied: false,
@@ -248,6 +253,7 @@ impl ConversationTimeline {
         ending
             .filter(|(_, outcome)| *outcome == OfferOutcome::Accepted)
             .map(|(ms, _)| ms)
+            .chain(self.stored_accepts_ms.iter().copied())
     }
 
     /// Returns each agent who handled the conversation and how long they were busy with it, in
@@ -281,6 +287,131 @@ impl ConversationTimeline {
             abandons_silently: false,
             previous_agent: None,
         }
+    }
+}
+
+/// Timelines of stored conversations, for which there is no log.
+impl ConversationTimeline {
+    /// Reconstructs a timeline from a transcript. Only the accepted offers are known.
+    pub(super) fn from_transcript(conversation: &Conversation) -> Self {
+        let mut timeline = Self::new(conversation.first_queued_at);
+        let mut since = conversation.first_queued_at;
+        for item in conversation
+            .items
+            .iter()
+            .filter(|item| item.at >= conversation.first_queued_at)
+        {
+            if timeline.state == HandlingState::Assigned {
+                timeline.add_work(item.at.since_ms(since));
+            }
+            since = item.at;
+            timeline.on_stored_item(conversation, &item.kind, item.at);
+        }
+        timeline
+    }
+
+    fn on_stored_item(&mut self, conversation: &Conversation, kind: &ItemKind, at: CellTime) {
+        let (action, state) = match kind {
+            ItemKind::Joined { agent, .. } => {
+                if self.state != HandlingState::Waiting {
+                    self.next_segment(at, None);
+                }
+                let waiting_since = self.segments.last().map_or(at, |wait| wait.since);
+                let offered = conversation
+                    .routing_decisions
+                    .iter()
+                    .rev()
+                    .find(|decision| {
+                        decision.chosen.as_ref() == Some(agent)
+                            && (waiting_since..=at).contains(&decision.at)
+                    });
+                self.next_segment(at, Some(agent.clone()));
+                self.stored_accepts_ms
+                    .push(offered.map_or(0, |offer| at.since_ms(offer.at)));
+                (None, HandlingState::Assigned)
+            }
+            ItemKind::Held { .. } => (
+                Some(ScriptedActionKind::Hold),
+                HandlingState::OnHold { written: false },
+            ),
+            ItemKind::Resumed => {
+                self.record_resume(at);
+                (None, HandlingState::Assigned)
+            }
+            ItemKind::TransferredToQueue { queue } => (
+                Some(ScriptedActionKind::TransferToQueue(queue.clone())),
+                HandlingState::Waiting,
+            ),
+            ItemKind::TransferredToAgent { agent } => {
+                let (agent, wait) = (agent.clone(), false);
+                (
+                    Some(ScriptedActionKind::TransferToAgent { agent, wait }),
+                    HandlingState::Waiting,
+                )
+            }
+            ItemKind::Requeued {
+                reason: RequeueReason::NoFirstReply | RequeueReason::AgentBusy,
+            } => (None, HandlingState::Waiting),
+            ItemKind::Requeued { .. } => {
+                (Some(ScriptedActionKind::Requeue), HandlingState::Waiting)
+            }
+            // Abandonment during the first wait is modeled by the customer's patience.
+            ItemKind::Closed { .. } if self.segments.len() == 1 => (None, HandlingState::Ended),
+            ItemKind::Closed { by, .. }
+                if *by == Author::Customer || self.state == HandlingState::Waiting =>
+            {
+                (
+                    Some(ScriptedActionKind::CustomerLeave),
+                    HandlingState::Ended,
+                )
+            }
+            ItemKind::Closed { .. } => (Some(ScriptedActionKind::AgentClose), HandlingState::Ended),
+            ItemKind::Message(_) | ItemKind::Notice { .. } => return self.on_item(kind, at),
+        };
+        if let Some(action) = action {
+            self.push_action(action, at);
+        }
+        if state == HandlingState::Waiting && self.state != state {
+            self.next_segment(at, None);
+        }
+        self.state = state;
+    }
+
+    /// Returns the first agent and the wait for them, in milliseconds.
+    pub(super) fn first_answer(&self) -> Option<(&AgentId, u64)> {
+        Some((
+            self.segments.get(1)?.agent.as_ref()?,
+            self.segments.first()?.duration_ms?,
+        ))
+    }
+
+    /// Returns the time with agents, without holds, in milliseconds.
+    pub(super) fn active_ms(&self) -> u64 {
+        self.busy_ms().map(|(_, ms)| ms).sum()
+    }
+
+    pub(super) fn has_queue_transfer(&self) -> bool {
+        let mut actions = self.segments.iter().flat_map(|segment| &segment.actions);
+        actions.any(|action| matches!(action.kind, ScriptedActionKind::TransferToQueue(_)))
+    }
+
+    /// Returns each agent with the period from their offer to the end of their work, in milliseconds
+    /// after the arrival. Holds are left out, because an agent may leave during one.
+    pub(super) fn assignments(&self) -> impl Iterator<Item = (&AgentId, Range<u64>)> {
+        let arrived = self.segments.first().map_or(CellTime(0), |wait| wait.since);
+        let handled = self
+            .segments
+            .iter()
+            .filter_map(|segment| Some((segment.agent.as_ref()?, segment)));
+        handled
+            .zip(self.accepted_ms())
+            .map(move |((agent, segment), accept_ms)| {
+                let joined_ms = segment.since.since_ms(arrived);
+                (
+                    agent,
+                    joined_ms.saturating_sub(accept_ms)..joined_ms + segment.busy_ms,
+                )
+            })
     }
 }
 

@@ -11,8 +11,8 @@ use super::{
 };
 use crate::arrival_profile::{ArrivalProfile, DAY_MS};
 use crate::distributions::normal;
-use crate::erlang::QueueModel;
 use crate::workload::{DutyChange, DutyStatus};
+use erlang::QueueModel;
 
 /// The staffing target as (fraction, seconds): in one pooled queue, at most this fraction waits
 /// longer than this time.

@@ -23,10 +23,11 @@ use acd::cross_cell::{AgentSelector, RemoteAgentCriteria, ReservationOutcome};
 use acd::event::Event;
 use acd::reply::CommandResult;
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
+use erlang::QueueModel;
 use types::expression::Expression;
 use types::ids::*;
 use types::routing_config::{AgentCost, Residency, RoutingConfig, VersionedRoutingConfig};
-use whatif::erlang::QueueModel;
+use whatif::SteadyState as _;
 use whatif::workload::{ContactProfile, Workload};
 
 mod chart;

@@ -152,7 +152,27 @@ pub async fn prepare(admin: &Client, backup_dir: &Path) -> Vec<anyhow::Error> {
             .context("cannot start the sample backup"),
     ];
     failures.extend(results.into_iter().filter_map(Result::err));
+    let reviews = super::seed_quality::store(admin).await;
+    failures.extend(reviews.context("cannot store the sample reviews").err());
+    failures.extend(store_workforce(admin).await.err());
     failures
+}
+
+/// Stores the sample history, and then everything that is planned from it.
+async fn store_workforce(admin: &Client) -> anyhow::Result<()> {
+    let stored = super::seed_reporting::store(admin).await;
+    stored.context("cannot store the sample history")?;
+    let stored = super::seed_regions::store(admin).await;
+    stored.context("cannot store the sample regions")?;
+    let stored = super::seed_forecasting::store(admin).await;
+    stored.context("cannot store the sample forecast settings")?;
+    let stored = super::seed_coaching::store(admin).await;
+    stored.context("cannot store the sample training")?;
+    let stored = super::seed_workforce::store(admin).await;
+    stored.context("cannot store the sample schedules")?;
+    let stored = super::seed_intraday::store(admin).await;
+    stored.context("cannot store the sample requests for time off")?;
+    Ok(())
 }
 
 /// Schedules hourly backups to `dir`, and starts the first one.

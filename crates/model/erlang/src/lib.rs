@@ -7,6 +7,15 @@
 //! exponentially distributed patience (C. Palm, 1957; Garnett, Mandelbaum, Reiman: "Designing a
 //! Call Center with Impatient Customers", 2002).
 
+mod staffing;
+#[cfg(test)]
+mod staffing_test;
+
+pub use staffing::StaffingModel;
+
+/// The longest queue that Erlang A considers.
+const QUEUE_MAX: u32 = 1_000_000;
+
 /// The parameters of a single queue in steady state.
 #[derive(Debug, Clone, Copy)]
 pub struct QueueModel {
@@ -50,43 +59,49 @@ impl QueueModel {
 
     /// Evaluates Erlang A for exponential patience with mean `patience_s`. Waits longer than
     /// `late_s` count as late. Both are in seconds.
+    ///
+    /// The queue is truncated at a million waiting customers, which bounds the work.
     pub fn erlang_a(self, patience_s: f64, late_s: f64) -> ErlangAResult {
-        let (load, agents) = (self.erlangs(), self.agents);
-        let (per_s, served_s) = (
-            self.arrivals_per_hour / 3_600.0,
-            f64::from(agents) / self.handle_s,
-        );
+        let per_s = self.arrivals_per_hour / 3_600.0;
+        let served_s = f64::from(self.agents) / self.handle_s;
         // State weights are relative to the state in which all agents are busy and the queue is
-        // empty.
-        let below = (1..=agents).rev().scan(1.0, |weight, busy| {
-            *weight *= f64::from(busy) / load;
+        // empty. If `free` overflows, no customer waits.
+        let free = (1..=self.agents).rev().scan(1.0, |weight, busy| {
+            *weight *= f64::from(busy) / self.erlangs();
             Some(*weight)
         });
-        let below: f64 = below.sum();
-        // `late` is the probability of waiting longer than `late_s` behind `ahead` other customers.
-        // It is a running sum, the incomplete beta function, because the departure rate rises
-        // linearly with queue length.
-        let (stays, leaves_at) = ((-late_s / patience_s).exp(), served_s * patience_s);
-        let mut term = stays.powf(leaves_at);
-        let mut late = term;
-        let (mut busy, mut waiting, mut long, mut weight) = (1.0, 0.0, late, 1.0);
-        for ahead in 1.. {
-            let ahead = f64::from(ahead);
-            weight *= per_s / (served_s + ahead / patience_s);
-            term *= (1.0 - stays) * (leaves_at + ahead - 1.0) / ahead;
-            late += term;
+        let mut free: f64 = free.sum();
+        let (horizon, leaves_at) = (late_s / patience_s, served_s * patience_s);
+        let late = late_probabilities(horizon, leaves_at);
+        // Given that a customer is answered, their own patience adds one to each departure rate.
+        let late_if_answered = late_probabilities(horizon, leaves_at + 1.0);
+        let (mut busy, mut abandoned, mut long, mut prompt) = (0.0, 0.0, 0.0, 0.0);
+        let mut weight = 1.0;
+        for (place, (late, late_if_answered)) in (1..=QUEUE_MAX).zip(late.zip(late_if_answered)) {
+            let place = f64::from(place);
+            let abandons = place / (leaves_at + place);
             busy += weight;
-            waiting += weight * ahead;
+            abandoned += weight * abandons;
             long += weight * late;
+            prompt += weight * (1.0 - abandons) * (1.0 - late_if_answered);
+            weight *= per_s / (served_s + place / patience_s);
             if weight < busy * 1e-15 {
                 break;
             }
+            // Under overload, the weights grow until abandonment balances the arrivals.
+            if weight > 1e100 {
+                for sum in [&mut free, &mut busy, &mut abandoned, &mut long, &mut prompt] {
+                    *sum /= weight;
+                }
+                weight = 1.0;
+            }
         }
-        let all = below + busy;
+        let all = free + busy;
         ErlangAResult {
             delayed: busy / all,
-            abandoned: waiting / all / patience_s / per_s,
-            late: long / all * stays,
+            abandoned: abandoned / all,
+            late: long / all * (-horizon).exp(),
+            answered_in_time: 1.0 - (busy - prompt) / all,
         }
     }
 
@@ -105,6 +120,23 @@ impl QueueModel {
     }
 }
 
+/// Yields the probability that a customer who never abandons still waits after `horizon`, behind 0,
+/// 1, 2, ... others. The agents finish conversations at the rate `leaves_at`. The unit of time is
+/// the mean patience.
+///
+/// The departure rate rises linearly with the queue length, so this is the negative binomial
+/// distribution function. Its terms are kept as logarithms, because the first ones can underflow.
+fn late_probabilities(horizon: f64, leaves_at: f64) -> impl Iterator<Item = f64> {
+    let leaves = -(-horizon).exp_m1();
+    let (mut log_term, mut sum, mut ahead) = (-horizon * leaves_at, 0.0, 0.0);
+    std::iter::repeat_with(move || {
+        sum += log_term.exp();
+        log_term += (leaves * (leaves_at + ahead) / (ahead + 1.0)).ln();
+        ahead += 1.0;
+        f64::min(sum, 1.0)
+    })
+}
+
 /// The results of Erlang A, as fractions of all arriving customers.
 #[derive(Debug, Clone, Copy)]
 pub struct ErlangAResult {
@@ -114,6 +146,8 @@ pub struct ErlangAResult {
     pub abandoned: f64,
     /// The fraction that waits longer than the threshold, whether eventually answered or not.
     pub late: f64,
+    /// The fraction that an agent answers within the threshold: the service level.
+    pub answered_in_time: f64,
 }
 
 #[cfg(test)]
@@ -147,5 +181,37 @@ mod tests {
             (28.0, 6.2)
         );
         assert_eq!(CHATS.required_agents(120.0, 20.0, result.late), 12);
+    }
+
+    #[test]
+    fn erlang_a_under_heavy_overload_loses_the_excess() {
+        let queue = QueueModel {
+            arrivals_per_hour: 200_000.0,
+            agents: 5_000,
+            ..CHATS
+        };
+        let result = queue.erlang_a(600.0, 60.0);
+        assert_eq!(percent(result.abandoned), 50.0);
+        assert_eq!(percent(result.late), percent((-0.1_f64).exp()));
+        assert_eq!(percent(result.answered_in_time), 0.0);
+    }
+
+    #[test]
+    fn erlang_a_without_arrivals_has_no_abandonment() {
+        let queue = QueueModel {
+            arrivals_per_hour: 0.0,
+            ..CHATS
+        };
+        let result = queue.erlang_a(120.0, 20.0);
+        assert_eq!((result.abandoned, result.answered_in_time), (0.0, 1.0));
+    }
+
+    #[test]
+    fn erlang_a_service_level_meets_its_limiting_cases() {
+        let level = |patience_s, within_s| CHATS.erlang_a(patience_s, within_s).answered_in_time;
+        let result = CHATS.erlang_a(120.0, 20.0);
+        assert!((level(120.0, 0.0) - (1.0 - result.delayed)).abs() < 1e-9);
+        assert!((level(120.0, 1e4) - (1.0 - result.abandoned)).abs() < 1e-9);
+        assert!((level(1e9, 20.0) - CHATS.service_level(20.0)).abs() < 1e-5);
     }
 }

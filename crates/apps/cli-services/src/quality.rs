@@ -1,0 +1,224 @@
+//! `antiphon quality`: selects, scores and appeals reviews, and changes the forms and the rules.
+
+use std::path::Path;
+
+use cli_core::connection::CliConnection;
+use cli_core::date::format_timestamp;
+use cli_core::error::{CliError, Exit};
+use cli_core::json;
+use cli_core::table::{new_table, or_dash, render_table};
+use cli_kit::OutputFormat;
+use quality::v1::{self as api, ReviewAnswer};
+
+use crate::args::QualityArgs;
+use crate::args::quality::{
+    AnswerArg, QualityCommand, ReviewListArgs, ReviewScoreArgs, ReviewTarget,
+};
+
+/// Runs `antiphon quality`.
+pub async fn run(args: QualityArgs) -> Result<Exit, CliError> {
+    match *args.command {
+        QualityCommand::List(args) => list(args).await?,
+        QualityCommand::Show { id, conn } => show(&CliConnection::from_args(&conn)?, id).await?,
+        QualityCommand::Create {
+            calibration,
+            target,
+        } => {
+            let (conn, conversation_id, request_id) = connect(target)?;
+            let request = api::CreateReviewRequest {
+                request_id,
+                conversation_id,
+                calibration,
+            };
+            show(&conn, conn.client.call(request).await?.review_id).await?;
+        }
+        QualityCommand::Score(args) => score(args).await?,
+        QualityCommand::Acknowledge(target) => respond(target, None).await?,
+        QualityCommand::Appeal { reason, target } => respond(target, Some(reason)).await?,
+        QualityCommand::Close(target) => {
+            let (conn, id, request_id) = connect(target)?;
+            let request = api::CloseReviewRequest {
+                request_id,
+                review_id: id.clone(),
+                revision: read(&conn, &id).await?.revision,
+            };
+            conn.client.call(request).await?;
+            show(&conn, id).await?;
+        }
+        QualityCommand::Train {
+            title,
+            minutes,
+            target,
+        } => {
+            let (conn, id, request_id) = connect(target)?;
+            let request = api::AssignReviewTrainingRequest {
+                request_id,
+                review_id: id.clone(),
+                title,
+                minutes,
+            };
+            conn.client.call(request).await?;
+            show(&conn, id).await?;
+        }
+        QualityCommand::Settings { file, conn } => {
+            settings(&CliConnection::from_args(&conn)?, file.as_deref()).await?;
+        }
+    }
+    Ok(Exit::Ok)
+}
+
+/// Returns the connection, the review's ID and the request ID.
+fn connect(target: ReviewTarget) -> Result<(CliConnection, String, String), CliError> {
+    let conn = CliConnection::from_args(&target.conn)?;
+    Ok((conn, target.id, target.idempotency.request_id))
+}
+
+async fn read(conn: &CliConnection, id: &str) -> Result<api::QualityReview, CliError> {
+    let review_id = id.to_owned();
+    let found = conn.client.call(api::GetReviewRequest { review_id });
+    Ok(found.await?.review.unwrap_or_default())
+}
+
+/// Turns an enum value's name, such as `REVIEW_REASON_LONG_WAIT`, into `long wait`.
+fn label(name: &str) -> String {
+    let words = Vec::from_iter(name.split('_').skip(2));
+    words.join(" ").to_lowercase().replace("unspecified", "-")
+}
+
+fn percent(share: Option<f64>) -> String {
+    share.map_or_else(|| "-".to_owned(), |it| format!("{:.0}%", 100.0 * it))
+}
+
+async fn list(args: ReviewListArgs) -> Result<(), CliError> {
+    let conn = CliConnection::from_args(&args.conn)?;
+    let state = args.state.unwrap_or_default().to_uppercase();
+    let state = api::ReviewState::from_str_name(&format!("REVIEW_STATE_{state}"));
+    let request = api::ListReviewsRequest {
+        state: state.unwrap_or_default().into(),
+        agent: args.agent.unwrap_or_default(),
+        calibration: args.calibration,
+        page_token: args.page_token.unwrap_or_default(),
+    };
+    let listed = conn.client.call(request).await?;
+    if !listed.missing_sites.is_empty() {
+        let sites = listed.missing_sites.join(", ");
+        eprintln!("warning: the result omits the sites that did not respond: {sites}");
+    }
+    if matches!(conn.output, OutputFormat::Json) {
+        return json::print("ListReviewsResponse", &listed);
+    }
+    let mut table = new_table(&[
+        "ID", "SELECTED", "AGENT", "QUEUE", "REASON", "STATE", "SCORE>",
+    ]);
+    for it in &listed.reviews {
+        table.add_row([
+            &it.review_id,
+            &format_timestamp(it.created_wall_ms),
+            &it.agent,
+            &it.queue,
+            &label(it.reason().as_str_name()),
+            &label(it.state().as_str_name()),
+            &percent(it.score),
+        ]);
+    }
+    out!("{}", render_table(&table));
+    if !listed.next_page_token.is_empty() {
+        eprintln!("more follow; add --page-token {}", listed.next_page_token);
+    }
+    Ok(())
+}
+
+async fn show(conn: &CliConnection, review_id: String) -> Result<(), CliError> {
+    let found = (conn.client.call(api::GetReviewRequest { review_id })).await?;
+    if matches!(conn.output, OutputFormat::Json) {
+        return json::print("GetReviewResponse", &found);
+    }
+    let it = found.review.unwrap_or_default();
+    let form = it.form.clone().unwrap_or_default();
+    let mut facts = new_table(&["REVIEW", &it.review_id]);
+    facts.add_row(["agent", &it.agent]);
+    facts.add_row(["state", &label(it.state().as_str_name())]);
+    facts.add_row(["score", &percent(it.score)]);
+    facts.add_row(["form", &format!("{}, version {}", form.name, form.version)]);
+    facts.add_row(["revision", &it.revision.to_string()]);
+    facts.add_row(["training", &or_dash(&it.training_id)]);
+    facts.add_row(["appeal", &or_dash(&it.appeal)]);
+    let mut names = vec!["QUESTION", "WEIGHT>", "CRITICAL"];
+    names.extend(it.evaluations.iter().map(|it| it.reviewer.as_str()));
+    names.extend((!found.spreads.is_empty()).then_some("SPREAD>"));
+    let mut answers = new_table(&names);
+    for (index, question) in form.questions.into_iter().enumerate() {
+        let critical = if question.critical { "yes" } else { "-" }.to_owned();
+        let mut row = vec![question.text, question.weight.to_string(), critical];
+        let given = it.evaluations.iter().map(|it| it.answers().nth(index));
+        row.extend(given.map(|answer| label(answer.unwrap_or_default().as_str_name())));
+        row.extend(found.spreads.get(index).map(|it| percent(Some(*it))));
+        answers.add_row(row);
+    }
+    out!("{}\n{}", render_table(&facts), render_table(&answers));
+    let mut feedback = new_table(&["REVIEWER", "SCORE>", "MESSAGE>", "FEEDBACK"]);
+    for it in &it.evaluations {
+        let (name, score) = (it.reviewer.as_str(), percent(it.score));
+        feedback.add_row([name, &score, "-", &or_dash(&it.summary)]);
+        for comment in &it.comments {
+            feedback.add_row([name, "", &comment.sequence.to_string(), &comment.text]);
+        }
+    }
+    if !it.evaluations.is_empty() {
+        out!("\n{}", render_table(&feedback));
+    }
+    Ok(())
+}
+
+async fn score(args: ReviewScoreArgs) -> Result<(), CliError> {
+    let (conn, id, request_id) = connect(args.target)?;
+    let current = read(&conn, &id).await?;
+    let has_draft = current.reason() != api::ReviewReason::Calibration
+        && (current.evaluations.iter()).any(|it| it.submitted_wall_ms == 0);
+    if has_draft && args.revision.is_none() {
+        let revision = current.revision;
+        let problem = format!("the review has a draft; to replace it, add --revision {revision}");
+        return Err(CliError::usage(problem));
+    }
+    let answer = |given: &AnswerArg| match given {
+        AnswerArg::Yes => ReviewAnswer::Yes,
+        AnswerArg::Partly => ReviewAnswer::Partly,
+        AnswerArg::No => ReviewAnswer::No,
+        AnswerArg::Na => ReviewAnswer::NotApplicable,
+    };
+    let request = api::ScoreReviewRequest {
+        request_id,
+        review_id: id.clone(),
+        revision: args.revision.unwrap_or(current.revision),
+        answers: args.answers.iter().map(answer).map(i32::from).collect(),
+        summary: args.summary.unwrap_or_default(),
+        comments: args.comment,
+        draft: args.draft,
+    };
+    conn.client.call(request).await?;
+    show(&conn, id).await
+}
+
+async fn respond(target: ReviewTarget, appeal: Option<String>) -> Result<(), CliError> {
+    let (conn, id, request_id) = connect(target)?;
+    let request = api::RespondToReviewRequest {
+        request_id,
+        review_id: id.clone(),
+        appeal,
+    };
+    conn.client.call(request).await?;
+    show(&conn, id).await
+}
+
+async fn settings(conn: &CliConnection, file: Option<&Path>) -> Result<(), CliError> {
+    if let Some(file) = file {
+        let text = std::fs::read(file).map_err(|error| CliError::unreadable(file, &error))?;
+        let invalid = |error| CliError::usage(format!("{} is not JSON: {error}", file.display()));
+        let value = serde_json::from_slice(&text).map_err(invalid)?;
+        let request: api::SetQualitySettingsRequest =
+            json::parse("antiphon.quality.v1.SetQualitySettingsRequest", value)?;
+        conn.client.call(request).await?;
+    }
+    let found = conn.client.call(api::GetQualitySettingsRequest {}).await?;
+    json::print("GetQualitySettingsResponse", &found)
+}

@@ -1,0 +1,209 @@
+//! The demo's first reviews: `mia` and `noah` each handle two chats, which the supervisor reviews.
+//! Sampling adds more from the simulated agents' conversations.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, bail};
+use client::{AgentLogin, AgentSession, AgentSessionEvent, Client, api};
+use futures::future::{try_join, try_join_all, try_join4};
+use quality::v1::ReviewAnswer::{self, No, NotApplicable, Partly, Yes};
+use quality::v1::{CreateReviewRequest, RespondToReviewRequest, ReviewComment, ScoreReviewRequest};
+use tokio::time::timeout;
+
+use super::VISITOR_ACCOUNT;
+use super::seed::sign_in;
+
+/// How long an agent may take to handle their chats.
+const WORK_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// The customer's name, and the messages. The customer and the agent take turns.
+type Chat = (&'static str, [&'static str; 4]);
+
+const MIA: [Chat; 2] = [
+    (
+        "Hannah Weiss",
+        [
+            "My flight to Lisbon was canceled. Can I still get there today?",
+            "I am sorry about that, Hannah. There is a seat at 18:40, at no charge. Shall I book it?",
+            "Yes, please. What about my suitcase?",
+            "You are booked, and your suitcase moves with you.",
+        ],
+    ),
+    (
+        "Marco Bellini",
+        [
+            "Can I take my cello on board?",
+            "Hello Marco! Yes, if you book an extra seat for it. That costs the base fare without taxes.",
+            "Good. How do I book that?",
+            "Open your booking, choose Extras and then Extra seat, at least 48 hours before departure.",
+        ],
+    ),
+];
+const NOAH: [Chat; 2] = [
+    (
+        "Grace Liu",
+        [
+            "I was promised a refund two weeks ago, and nothing has arrived.",
+            "Good morning, Grace. The refund was approved yesterday.",
+            "So when do I get my money?",
+            "That depends on your bank.",
+        ],
+    ),
+    (
+        "Daniel Okoye",
+        [
+            "My last name is misspelled on my ticket. It says Okoy.",
+            "Thanks for checking, Daniel. I can correct up to three letters for free.",
+            "That would be great.",
+            "Done. The new ticket is on its way to your inbox.",
+        ],
+    ),
+];
+
+/// Stores the sample data.
+pub async fn store(admin: &Client) -> anyhow::Result<()> {
+    let handled = try_join(work(admin, "mia", MIA), work(admin, "noah", NOAH));
+    let [supervisor, noah, manager] = ["supervisor", "noah", "admin"].map(|it| sign_in(admin, it));
+    let ((of_mia, of_noah), supervisor, noah, manager) =
+        try_join4(handled, supervisor, noah, manager).await?;
+    let ([canceled, cello], [refund, name]) = (of_mia, of_noah);
+    let submitted = score(
+        &supervisor,
+        (&canceled, false),
+        [Yes, Yes, Yes, Yes, Partly, Yes, Yes],
+        [
+            "Fast and warm. Close with the next steps.",
+            "Also tell her where to find the new boarding pass.",
+        ],
+    );
+    // The admin is the first reviewer, so that the supervisor can decide the appeal.
+    let appealed = async {
+        let answers = [Yes, Yes, Partly, No, No, NotApplicable, Yes];
+        let feedback = [
+            "She waited two weeks, and got neither an apology nor a date.",
+            "Give the usual time: five business days.",
+        ];
+        score(&manager, (&refund, false), answers, feedback).await?;
+        let appeal = RespondToReviewRequest {
+            request_id: String::new(),
+            review_id: refund.clone(),
+            appeal: Some("We were told not to promise dates during the bank's outage.".to_owned()),
+        };
+        noah.call(appeal).await?;
+        anyhow::Ok(())
+    };
+    let calibration = score(
+        &manager,
+        (&name, true),
+        [Partly, Yes, Yes, Yes, Partly, Yes, Yes],
+        ["Correct and quick.", "Confirm the new spelling."],
+    );
+    let pending = try_join_all([&cello, &name].map(|id| create(admin, id, false)));
+    try_join4(submitted, appealed, calibration, pending).await?;
+    Ok(())
+}
+
+/// Handles two chats as an agent, signs out again, and returns their IDs.
+async fn work(admin: &Client, agent: &str, chats: [Chat; 2]) -> anyhow::Result<[String; 2]> {
+    let mut session = admin.agent().start_session(AgentLogin {
+        agent: agent.to_owned(),
+        ready: true,
+        ..AgentLogin::default()
+    });
+    let handled = timeout(WORK_TIME_MAX, async {
+        let is_ready = |event| matches!(event, AgentSessionEvent::Ready).then_some(());
+        next(&mut session, is_ready).await?;
+        let first = handle(admin, &mut session, agent, chats[0]).await?;
+        anyhow::Ok([first, handle(admin, &mut session, agent, chats[1]).await?])
+    });
+    let handled = handled.await;
+    session.log_out().await?;
+    handled.with_context(|| format!("{agent} was not offered the sample chats"))?
+}
+
+/// Waits for the first event that `select` accepts.
+async fn next<T>(
+    session: &mut AgentSession,
+    select: impl Fn(AgentSessionEvent) -> Option<T>,
+) -> anyhow::Result<T> {
+    while let Some(event) = session.next().await {
+        if let Some(selected) = select(event) {
+            return Ok(selected);
+        }
+    }
+    bail!("the agent's session has ended")
+}
+
+async fn handle(
+    admin: &Client,
+    session: &mut AgentSession,
+    agent: &str,
+    (name, [question, answer, follow_up, last]): Chat,
+) -> anyhow::Result<String> {
+    let open = api::OpenRequest {
+        account: VISITOR_ACCOUNT.to_owned(),
+        customer: name.to_lowercase().replace(' ', "-"),
+        display_name: name.to_owned(),
+        language: "en".to_owned(),
+        text: question.to_owned(),
+        agent: agent.to_owned(),
+        ..Default::default()
+    };
+    let id = admin.customer().open(open).await?.conversation_id;
+    let own_offer = |event| match event {
+        AgentSessionEvent::Offer(offer) if offer.conversation.as_ref()?.conversation_id == id => {
+            Some(offer)
+        }
+        _ => None,
+    };
+    let offer = next(session, own_offer).await?;
+    let epoch = session.accept(&offer).await?.owner_epoch;
+    session.reply(&id, epoch, answer).await?;
+    let send = api::SendRequest {
+        conversation_id: id.clone(),
+        text: follow_up.to_owned(),
+        ..Default::default()
+    };
+    admin.customer().send(send).await?;
+    session.reply(&id, epoch, last).await?;
+    let closed = session.close(&id, epoch, "answered").await?;
+    (session.finish_wrap_up(&id, closed.owner_epoch.max(epoch))).await?;
+    Ok(id)
+}
+
+async fn create(reviewer: &Client, id: &str, calibration: bool) -> anyhow::Result<String> {
+    let request = CreateReviewRequest {
+        request_id: String::new(),
+        conversation_id: id.to_owned(),
+        calibration,
+    };
+    Ok(reviewer.call(request).await?.review_id)
+}
+
+/// Reviews a conversation, with a summary and a comment on its last message.
+async fn score(
+    reviewer: &Client,
+    (id, calibration): (&str, bool),
+    answers: [ReviewAnswer; 7],
+    [summary, comment]: [&str; 2],
+) -> anyhow::Result<()> {
+    let read = api::SupervisorServiceGetTranscriptRequest {
+        conversation_id: id.to_owned(),
+        ..Default::default()
+    };
+    let mut items = reviewer.call(read).await?.items;
+    items.retain(|it| matches!(it.content, Some(api::transcript_item::Content::Message(_))));
+    let request = ScoreReviewRequest {
+        review_id: create(reviewer, id, calibration).await?,
+        revision: 1,
+        answers: answers.map(i32::from).into(),
+        summary: summary.to_owned(),
+        comments: Vec::from_iter(items.last().map(|last| ReviewComment {
+            sequence: last.sequence,
+            text: comment.to_owned(),
+        })),
+        ..Default::default()
+    };
+    reviewer.call(request).await?;
+    Ok(())
+}

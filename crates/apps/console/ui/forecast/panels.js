@@ -1,0 +1,115 @@
+// The charts and figures of a week's forecast.
+
+import { setQuery } from "../app/router.js";
+import { Chart } from "../components/chart.js";
+import { plain } from "../components/text.js";
+import { number, percent, stopwatch } from "../lib/format.js";
+import { html } from "../lib/preact.js";
+import { dayName } from "./dates.js";
+import { t } from "./messages.js";
+
+/** @typedef {forecasting.ForecastInterval} Interval */
+/** @typedef {import("../lib/preact.js").Children} Children */
+/** @typedef {{forecast: forecasting.GetForecastResponse}} Props */
+
+const whole = (/** @type {number | undefined} */ value) => number(value, { maximumFractionDigits: 0 });
+const seconds = (/** @type {number | undefined} */ value) => stopwatch(value && Math.round(value) * 1000);
+const change = (/** @type {number} */ share) => number(share, { style: "percent", signDisplay: "exceptZero" });
+const weekday = (/** @type {string} */ date) => dayName(date, { weekday: "short" });
+const clock = (/** @type {Interval} */ it) => it.localTime.slice(11);
+/** @param {Interval[]} intervals @param {(it: Interval) => number} of */
+const sum = (intervals, of) => intervals.reduce((total, it) => total + of(it), 0);
+/** @param {Interval[]} intervals */
+const eventsOf = (intervals) => [...new Set(intervals.flatMap((it) => (it.overridden ? [...it.events, t("override")] : it.events)))];
+
+/** @param {{title: string, note?: Children, children: Children}} props */
+export function Card({ title, note, children }) {
+  return html`<section class="card" aria-label=${title}>
+    <header><h2>${title}</h2>${note && html`<span class="muted clip">${note}</span>`}</header>${children}
+  </section>`;
+}
+
+/** Returns the properties of a chart of volume. @param {Interval[]} intervals */
+function volume(intervals) {
+  /** @type {import("../components/chart.js").Series[]} */
+  const series = [
+    { name: t("forecast"), kind: "line", values: intervals.map((it) => it.contacts) },
+    { name: t("interval"), kind: "band", values: intervals.map((it) => it.high), lows: intervals.map((it) => it.low) },
+    { name: t("actual"), kind: "line", tone: "ink", values: intervals.map((it) => it.actual) },
+    { name: t("reforecast"), kind: "dashed", tone: "warn", values: intervals.map((it) => it.reforecast) },
+  ];
+  return {
+    series: series.filter(({ values }) => values.some((value) => value !== undefined)),
+    note: (/** @type {number} */ at) => eventsOf(intervals.slice(at, at + 1)).join(", "),
+  };
+}
+
+/** @param {Props} props */
+export function WeekChart({ forecast: { intervals, timeZone } }) {
+  return html`<${Card} title=${t("week")} note=${t("perHalfHour", { zone: timeZone })}><div class="body">
+    <${Chart} label=${t("week")} ...${volume(intervals)} height=${190} labels=${intervals.map((it) => `${weekday(it.localTime)} ${clock(it)}`)}
+      ticks=${intervals.map((it) => (clock(it).startsWith("12:0") ? weekday(it.localTime) : ""))}
+      onSelect=${(/** @type {number} */ at) => setQuery({ day: intervals[at]?.localTime.slice(0, 10) ?? "" })} />
+  </div><//>`;
+}
+
+/** @param {Props} props */
+export function Accuracy({ forecast: { accuracy, historyDays, importedDays } }) {
+  const figure = (/** @type {string} */ name, /** @type {string} */ value) => html`<div><dt class="muted">${name}</dt><dd class="num">${value}</dd></div>`;
+  return html`<${Card} title=${t("accuracy")} note=${accuracy && t("lastDays", { count: accuracy.days })}><div class="body">
+    ${accuracy && html`<p><b class="lead num">${percent(accuracy.wape)}</b> <span class="soft">${t("wape")}</span></p>`}
+    <p class="muted sm">${t(accuracy ? "wapeText" : "noAccuracy")}</p>
+    <dl>
+      ${accuracy && [figure(t("baseline"), percent(accuracy.baselineWape)), figure(t("coverage"), percent(accuracy.intervalCoverage)),
+        figure(t("bias"), change(accuracy.bias))]}
+      ${figure(t("historyDays"), importedDays ? t("withImported", { days: historyDays, imported: importedDays }) : number(historyDays))}
+    </dl>
+  </div><//>`;
+}
+
+/** @param {Props & {day: string}} props */
+export function DayCharts({ forecast: { intervals: week, today, reforecastFactor, staffing }, day }) {
+  const intervals = week.filter((it) => it.localTime.startsWith(day));
+  const [labels, title] = [intervals.map(clock), dayName(day, { weekday: "long" })];
+  const now = intervals.findIndex((it) => it.actual === undefined);
+  const axis = { labels, height: 160, marker: day === today && now >= 0 ? now : undefined };
+  const target = { model: staffing?.erlangA ? "Erlang A" : "Erlang C", share: percent((staffing?.targetPercent ?? 0) / 100, 1), seconds: staffing?.withinS ?? 0 };
+  return html`<div class="split even">
+    <${Card} title=${title} note=${day === today && reforecastFactor !== undefined && t("restOfToday", { change: change(reforecastFactor - 1) })}>
+      <div class="body"><${Chart} label=${title} ...${axis} ...${volume(intervals)} /></div>
+    <//>
+    <${Card} title=${t("agentsRequired")} note=${t("targetText", target)}><div class="body">
+      <${Chart} label=${t("agentsRequired")} ...${axis} format=${whole} series=${[{ name: t("agents"), kind: "bar", values: intervals.map((it) => it.agents) }]}
+        note=${(/** @type {number} */ at) => `${t("handleTime")} ${seconds(intervals[at]?.handleS)}`} />
+    </div><//>
+  </div>`;
+}
+
+/** @param {Props & {dates: string[], day: string}} props */
+export function Days({ forecast, dates, day }) {
+  /** @param {string} date */
+  function row(date) {
+    const intervals = forecast.intervals.filter((it) => it.localTime.startsWith(date));
+    const contacts = sum(intervals, (it) => it.contacts);
+    const cells = [
+      whole(contacts),
+      whole(intervals[0]?.actual === undefined ? undefined : sum(intervals, (it) => it.actual ?? 0)),
+      seconds(contacts > 0 ? sum(intervals, (it) => it.contacts * it.handleS) / contacts : undefined),
+      whole(Math.max(...intervals.map((it) => it.agents))),
+      number(sum(intervals, (it) => it.agents) / 2),
+    ];
+    return html`<tr key=${date} class=${date === day ? "flagged accent" : ""}>
+      <th scope="row"><button type="button" class="link" aria-pressed=${date === day} onClick=${() => setQuery({ day: date })}>${weekday(date)}</button></th>
+      ${cells.map((cell) => html`<td class="n">${cell}</td>`)}
+      <td><span class="row">${eventsOf(intervals).map((name) => html`<span class="badge violet">${plain(name)}</span>`)}</span></td>
+    </tr>`;
+  }
+  return html`<${Card} title=${t("days")}><div class="days" role="group" aria-label=${t("days")} tabindex="0"><table class="table">
+    <thead><tr>
+      <th scope="col">${t("date")}</th>
+      ${[t("forecast"), t("actual"), t("handleTime"), t("peakAgents"), t("agentHours")].map((name) => html`<th scope="col" class="n">${name}</th>`)}
+      <th scope="col">${t("events")}</th>
+    </tr></thead>
+    <tbody>${dates.map(row)}</tbody>
+  </table></div><//>`;
+}

@@ -1,0 +1,98 @@
+// The quality screen: the lists of reviews and calibrations, one review, and the settings.
+
+import { route, setQuery } from "../app/router.js";
+import { hasRole, me } from "../app/session.js";
+import { Field } from "../components/field.js";
+import { icon } from "../components/icon.js";
+import { Tabs } from "../components/menu.js";
+import { whenLoaded } from "../components/states.js";
+import { connection } from "../lib/connection.js";
+import { dateTime } from "../lib/format.js";
+import { useQuery } from "../lib/hooks.js";
+import { html, useEffect, useRef } from "../lib/preact.js";
+import { CurrentDialog, showDialog } from "../settings/kit/dialogs.js";
+import { list, usePages } from "../settings/kit/list.js";
+import { Page } from "../settings/kit/page.js";
+import { t } from "./messages.js";
+import { ReviewPage } from "./review.js";
+import { scoreBadge, stateBadge } from "./scorecard.js";
+import { Settings } from "./settings.js";
+
+/** The filter of each tab. @satisfies {Record<string, Partial<quality.ListReviewsRequest>>} */
+const VIEWS = {
+  all: {},
+  toReview: { state: "REVIEW_STATE_PENDING" },
+  appeals: { state: "REVIEW_STATE_APPEALED" },
+  calibrations: { calibration: true },
+};
+const VIEW_NAMES = /** @type {(keyof typeof VIEWS)[]} */ (Object.keys(VIEWS));
+
+/** @param {{filter: Partial<quality.ListReviewsRequest>}} props */
+function Reviews({ filter }) {
+  const { query, footer } = usePages(
+    (pageToken, signal) => connection.call("QualityService/ListReviews", { ...filter, pageToken }, { signal }),
+    (page) => page.reviews,
+  );
+  const hint = filter.calibration ? "noCalibrationsText" : hasRole("ROLE_SUPERVISOR") ? "emptyText" : "emptyAgentText";
+  return whenLoaded(query, ({ reviews, missingSites }) => html`
+    ${missingSites.length > 0 && html`<div class="banner warn" role="status">
+      ${icon("triangle-alert")}<p>${t("partial", { sites: missingSites.map((site) => connection.siteName(site)).join(", ") })}</p>
+    </div>`}
+    ${list({
+      label: t("reviews"),
+      rows: reviews,
+      name: (it) => it.reviewId,
+      href: (it) => `/quality/${it.reviewId}`,
+      columns: [
+        [t("conversation"), (it) => it.conversationId],
+        [t("agent"), (it) => it.agentName],
+        [t("queue"), (it) => it.queue],
+        [t("reason"), (it) => t(it.reason)],
+        [t("selected"), (it) => dateTime(it.createdWallMs)],
+        [t("reviewers"), (it) => it.evaluations.map(({ reviewerName }) => reviewerName).join(", ")],
+        [t("state"), stateBadge],
+        [t("score"), (it) => (it.score === undefined ? "" : scoreBadge(it))],
+      ],
+      empty: { icon: "badge-check", title: t("empty"), text: t(hint) },
+      footer,
+    })}`);
+}
+
+function ReviewerList() {
+  const { query } = route.value;
+  const [view, agent] = [VIEW_NAMES.find((name) => name === query.get("view")) ?? "all", query.get("agent") ?? ""];
+  const directory = useQuery((signal) => connection.call("DeskService/GetDirectory", {}, { signal }), []).data;
+  const agents = [...(directory?.colleagues ?? []), me()].filter((it) => it.agent);
+  const isUnlimited = me().sites.length + me().queues.length === 0;
+  const actions = isUnlimited && html`<a class="btn" href="/quality/settings">${icon("sliders-horizontal")}${t("settings")}</a>`;
+  return html`<${Page} title=${t("quality")} actions=${actions}>
+    <div class="toolbar">
+      <${Tabs} label=${t("reviews")} tabs=${VIEW_NAMES.map((id) => ({ id, label: t(id) }))} selected=${view}
+        onSelect=${(/** @type {string} */ id) => setQuery({ view: id })} />
+      <${Field} as="select" label=${t("agent")} value=${agent}
+        onInput=${(/** @type {{currentTarget: HTMLSelectElement}} */ event) => setQuery({ agent: event.currentTarget.value })}>
+        <option value="">${t("all")}</option>
+        ${agents.map((it) => html`<option key=${it.agent} value=${it.agent}>${it.displayName}</option>`)}
+      <//>
+    </div>
+    <${Reviews} key="${view} ${agent}" filter=${{ ...VIEWS[view], agent }} />
+  <//>`;
+}
+
+/** @param {{id?: string}} props */
+function CurrentPage({ id }) {
+  if (id) return id === "settings" ? html`<${Settings} />` : html`<${ReviewPage} id=${id} />`;
+  return hasRole("ROLE_SUPERVISOR") ? html`<${ReviewerList} />` : html`<${Page} title=${t("myReviews")}><${Reviews} filter=${{}} /><//>`;
+}
+
+export function Screen() {
+  const [, id] = route.value.segments;
+  const root = useRef(/** @type {HTMLElement | null} */ (null));
+  useEffect(() => {
+    // The link or button that led here is gone.
+    if (document.activeElement === document.body) root.current?.querySelector("h1")?.focus();
+    return () => showDialog();
+  }, [id]);
+  // The class `settings` styles the tables, forms and dialogs of `settings/kit`.
+  return html`<main ref=${root} class="settings quality"><${CurrentPage} key=${id} id=${id} /><${CurrentDialog} /></main>`;
+}

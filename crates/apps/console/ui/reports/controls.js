@@ -1,0 +1,68 @@
+// The controls for the period, the time zone, the interval and the filters.
+
+import { setQuery } from "../app/router.js";
+import { Dialog } from "../components/dialog.js";
+import { Field } from "../components/field.js";
+import { icon } from "../components/icon.js";
+import { whenLoaded } from "../components/states.js";
+import { connection } from "../lib/connection.js";
+import { useQuery } from "../lib/hooks.js";
+import { html, useState } from "../lib/preact.js";
+import { keyText } from "./labels.js";
+import { t } from "./messages.js";
+import { INTERVALS, NONE, PERIODS, PROPERTIES, grouping } from "./state.js";
+
+/** @typedef {import("./state.js").View} View */
+/** @typedef {{currentTarget: HTMLInputElement}} ControlEvent */
+
+/** @param {{label: string, value: string, options: string[][], onChange: (value: string) => void}} props */
+export function Select({ label, value, options, onChange }) {
+  return html`<${Field} as="select" label=${label} value=${value} onInput=${(/** @type {ControlEvent} */ event) => onChange(event.currentTarget.value)}>
+    ${options.map(([option, text]) => html`<option key=${option} value=${option}>${text}</option>`)}
+  <//>`;
+}
+
+/** Offers the values that occur in the period. @param {{view: View, onClose: () => void}} props */
+function FilterDialog({ view, onClose }) {
+  const [property, setProperty] = useState(/** @type {import("./state.js").Property} */ ("queue"));
+  const groupBy = grouping(property);
+  const query = { ...view.query, groupBy, filters: view.query.filters.filter((it) => it.property !== groupBy) };
+  const report = useQuery((signal) => connection.call("ReportService/RunReport", { query }, { signal }), [query]);
+  const submit = async (/** @type {Record<string, string>} */ { value = "" }) => setQuery({ [property]: value });
+  return html`<${Dialog} title=${t("addFilter")} submitLabel=${t("apply")} disabled=${!report.data?.rows.length} onSubmit=${submit} onClose=${onClose}>
+    <${Select} label=${t("property")} value=${property} options=${PROPERTIES.map((it) => [it, t(it)])} onChange=${setProperty} />
+    ${whenLoaded(report, ({ rows }) => (rows.length === 0 ? html`<p class="muted">${t("noData")}</p>` : html`<${Field} as="select" name="value" label=${t("value")}>
+      ${rows.map(({ key }) => html`<option key=${key} value=${key || NONE}>${keyText(property, key)}</option>`)}
+    <//>`))}
+  <//>`;
+}
+
+/** @param {{view: View}} props */
+export function Controls({ view }) {
+  const [isAdding, setAdding] = useState(false);
+  const { fromDate, toDate, timeZone } = view.query;
+  const zones = [...new Set([timeZone, "UTC", ...Intl.supportedValuesOf("timeZone")])].sort();
+  const setPeriod = (/** @type {string} */ period) => setQuery({ period, from: period === "custom" ? fromDate : "", to: period === "custom" ? toDate : "" });
+  /** @param {"from" | "to"} name @param {string} value */
+  const date = (name, value) => html`<${Field} type="date" label=${t(name)} value=${value}
+    onChange=${(/** @type {ControlEvent} */ { currentTarget }) => currentTarget.value && setQuery({ [name]: currentTarget.value })} />`;
+  /** @param {typeof PERIODS[number]} it */
+  const periodText = (it) => (it === "7" || it === "30" || it === "90" ? t("lastDays", { count: Number(it) }) : t(it));
+  return html`<div class="controls" role="group" aria-label=${t("filters")}>
+    <${Select} label=${t("period")} value=${view.period} options=${PERIODS.map((it) => [it, periodText(it)])} onChange=${setPeriod} />
+    ${view.period === "custom" && [date("from", fromDate), date("to", toDate)]}
+    <${Select} label=${t("timeZone")} value=${timeZone} options=${zones.map((it) => [it, it])} onChange=${(/** @type {string} */ zone) => setQuery({ zone })} />
+    <${Select} label=${t("interval")} value=${view.chosenInterval ?? ""} options=${[["", t("automatic")], ...INTERVALS.map((it) => [it, t(it)])]}
+      onChange=${(/** @type {string} */ interval) => setQuery({ interval })} />
+    <${Select} label=${t("groupBy")} value=${view.group ?? "none"} options=${[["none", t("noGrouping")], ...PROPERTIES.map((it) => [it, t(it)])]}
+      onChange=${(/** @type {string} */ group) => setQuery({ group })} />
+    ${view.filters.map(({ property, value }) => {
+      const name = `${t(property)}: ${keyText(property, value)}`;
+      return html`<button key=${property} type="button" class="btn filter" aria-label=${t("removeFilter", { name })} onClick=${() => setQuery({ [property]: "" })}>
+        <span class="clip">${name}</span>${icon("x")}
+      </button>`;
+    })}
+    <button type="button" class="btn" onClick=${() => setAdding(true)}>${icon("list-filter")}${t("addFilter")}</button>
+  </div>
+  ${isAdding && html`<${FilterDialog} view=${view} onClose=${() => setAdding(false)} />`}`;
+}

@@ -1,0 +1,74 @@
+// The supervisor's screen for historical reports. Everything that selects a report lives in the address.
+
+import { t as app } from "../app/messages.js";
+import { icon } from "../components/icon.js";
+import { t as common } from "../components/messages.js";
+import { ErrorBanner, PartialBanner, whenLoaded } from "../components/states.js";
+import { toast } from "../components/toast.js";
+import { connection } from "../lib/connection.js";
+import { saveCsv } from "../lib/download.js";
+import { useAction, useQuery } from "../lib/hooks.js";
+import { html, useEffect } from "../lib/preact.js";
+import { CurrentDialog, showDialog } from "../settings/kit/dialogs.js";
+import { Controls } from "./controls.js";
+import { DrillDown } from "./drill-down.js";
+import { agentNames, translated } from "./labels.js";
+import { t } from "./messages.js";
+import { Breakdown, HeatMap, RisingTopics, Tiles, Trend } from "./panels.js";
+import { intervalOf, readDrillDown, readView } from "./state.js";
+import { Subscriptions } from "./subscriptions.js";
+
+const POLL_MS = 30_000;
+
+/** @param {import("./state.js").View["tableQuery"] | {interval: reporting.ReportInterval}} query */
+const useReport = (query, compare = false) =>
+  useQuery((signal) => connection.call("ReportService/RunReport", { query, compare }, { signal }), [query], POLL_MS);
+
+/** @param {import("./state.js").View} view */
+async function exportTable({ tableQuery: query }) {
+  const { csv, missingSites } = await connection.call("ReportService/ExportReport", { query });
+  saveCsv(csv, `report-${query.fromDate}-${query.toDate}.csv`);
+  if (missingSites.length > 0) toast(common("partial", { cells: missingSites.join(", ") }), "bad");
+}
+
+/** @param {AbortSignal} signal */
+async function loadAgentNames(signal) {
+  const { colleagues } = await connection.call("DeskService/GetDirectory", {}, { signal });
+  agentNames.value = new Map(colleagues.map((it) => [it.agent, it.displayName]));
+}
+
+export function Screen() {
+  const [view, scope, exporting] = [readView(), readDrillDown(), useAction()];
+  const catalog = useQuery((signal) => connection.call("ReportService/ListReportMeasures", {}, { signal }), []);
+  const trend = useReport({ ...view.query, interval: intervalOf(view.interval) }, true);
+  const hours = useReport({ ...view.query, interval: intervalOf("hour_of_week") });
+  const table = useReport(view.tableQuery);
+  const topics = useQuery((signal) => connection.call("ReportService/ListRisingTopics", { query: view.query }, { signal }), [view.query], POLL_MS);
+  useQuery(loadAgentNames, []);
+  useEffect(() => () => showDialog(), []);
+  const all = [trend, hours, table, topics];
+  const measures = catalog.data?.measures.map(translated) ?? [];
+  const measure = measures.find(({ id }) => id === view.measure) ?? measures[0];
+  const drilled = measures.find(({ id }) => id === scope.measure);
+  return html`<main class="page reports">
+    <header class="bar">
+      <h1>${app("reports")}</h1>
+      ${all.some(({ data }) => data?.hasSample) && html`<span class="badge outline">${common("sampleData")}</span>`}
+      <button type="button" class="btn square end" aria-label=${t("refresh")} title=${t("refresh")} onClick=${() => all.forEach((it) => it.reload())}>${icon("refresh-cw")}</button>
+      <button type="button" class="btn" aria-busy=${exporting.busy} onClick=${() => exporting.run(() => exportTable(view))}>${icon("download")}${t("exportCsv")}</button>
+    </header>
+    <div class="content">
+      <${Controls} view=${view} />
+      <${ErrorBanner} error=${exporting.error ?? all.find(({ data, error }) => data && error)?.error} />
+      <${PartialBanner} cells=${[...new Set(all.flatMap(({ data }) => data?.missingSites ?? []))]} />
+      ${whenLoaded(catalog, () => whenLoaded(trend, ({ rows, total }) => html`
+        <${Tiles} measures=${measures} selected=${measure} total=${total} />
+        <${Trend} view=${view} measure=${measure} rows=${rows} />
+        <div class="pair"><${HeatMap} measure=${measure} report=${hours} /><${RisingTopics} topics=${topics} /></div>
+        <${Breakdown} view=${view} measures=${measures} report=${table} />`))}
+      <${Subscriptions} view=${view} />
+    </div>
+    ${drilled && html`<${DrillDown} key=${JSON.stringify(scope)} view=${view} measure=${drilled} scope=${scope} />`}
+    <${CurrentDialog} />
+  </main>`;
+}

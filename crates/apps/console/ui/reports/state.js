@@ -1,0 +1,87 @@
+// The report that the address describes, and the API's query for it.
+
+import { route, setQuery } from "../app/router.js";
+import { connection } from "../lib/connection.js";
+
+export const PROPERTIES = /** @type {const} */ (["queue", "site", "agent", "team", "channel", "topic", "disposition", "region"]);
+export const INTERVALS = /** @type {const} */ (["quarter_hour", "hour", "day", "week", "month"]);
+export const PERIODS = /** @type {const} */ (["today", "yesterday", "7", "30", "90", "thisMonth", "lastMonth", "custom"]);
+/** Stands for an empty value in the address, such as "no agent". */
+export const NONE = "(none)";
+const DAY_MS = 86_400_000;
+
+/** @typedef {typeof PROPERTIES[number]} Property */
+/** @typedef {typeof INTERVALS[number]} Interval */
+/** @typedef {ReturnType<typeof readView>} View */
+
+/** @param {Property} property */
+export const grouping = (property) => /** @type {reporting.ReportGrouping} */ (`REPORT_GROUPING_${property.toUpperCase()}`);
+/** @param {Interval | "hour_of_week"} interval */
+export const intervalOf = (interval) => /** @type {reporting.ReportInterval} */ (`REPORT_INTERVAL_${interval.toUpperCase()}`);
+/** @param {Property} property @param {string} value As in the address. */
+export const filterOf = (property, value) => ({ property: grouping(property), values: [value === NONE ? "" : value] });
+
+/** @param {string} date @param {number} days */
+const addDays = (date, days) => new Date(Date.parse(date) + days * DAY_MS).toISOString().slice(0, 10);
+
+/** Returns the named time zone, or the browser's if it is unknown. @param {string} name */
+function knownZone(name) {
+  try {
+    new Intl.DateTimeFormat("en", { timeZone: name });
+    return name;
+  } catch {
+    return new Intl.DateTimeFormat().resolvedOptions().timeZone;
+  }
+}
+
+/** Returns a period's first and last day. @param {typeof PERIODS[number]} period @param {string} timeZone @returns {[string, string]} */
+function datesOf(period, timeZone) {
+  // The Swedish date format is that of ISO 8601.
+  const today = new Date(connection.now()).toLocaleDateString("sv", { timeZone });
+  const first = (/** @type {string} */ date) => `${date.slice(0, 8)}01`;
+  const given = (/** @type {string} */ name) => route.value.query.get(name)?.match(/^\d{4}-\d\d-\d\d$/)?.[0] ?? today;
+  if (period === "custom") return [given("from"), given("to")];
+  if (period === "today") return [today, today];
+  if (period === "yesterday") return [addDays(today, -1), addDays(today, -1)];
+  if (period === "thisMonth") return [first(today), today];
+  if (period === "lastMonth") return [first(addDays(first(today), -1)), addDays(first(today), -1)];
+  return [addDays(today, 1 - Number(period)), today];
+}
+
+/** Reads the address. An unknown value selects the default. */
+export function readView() {
+  const read = (/** @type {string} */ name) => route.value.query.get(name) ?? "";
+  const [period, timeZone] = [PERIODS.find((it) => it === read("period")) ?? "7", knownZone(read("zone"))];
+  const [fromDate, toDate] = datesOf(period, timeZone);
+  const days = 1 + (Date.parse(toDate) - Date.parse(fromDate)) / DAY_MS;
+  const chosenInterval = INTERVALS.find((it) => it === read("interval"));
+  const interval = chosenInterval ?? (days <= 2 ? "hour" : days <= 92 ? "day" : "week");
+  const group = read("group") === "none" ? undefined : (PROPERTIES.find((it) => it === read("group")) ?? "queue");
+  const filters = PROPERTIES.filter(read).map((property) => ({ property, value: read(property) }));
+  const isSplit = !group || read("split") !== "";
+  const query = { fromDate, toDate, timeZone, filters: filters.map(({ property, value }) => filterOf(property, value)) };
+  const tableQuery = { ...query, groupBy: group && grouping(group), interval: isSplit ? intervalOf(interval) : undefined };
+  return { period, timeZone, chosenInterval, interval, group, isSplit, filters, query, tableQuery, measure: read("measure") };
+}
+
+/**
+ * Opens the list behind a number.
+ * @param {string} measure
+ * @param {{line?: reporting.ReportLine, property?: Property, key?: string}} [scope] Limits it to a line's interval, and to one group.
+ */
+export function drillDown(measure, { line, property, key = line?.key } = {}) {
+  const scope = new URLSearchParams({ measure });
+  if (line?.hourOfWeek !== undefined) scope.set("hour", String(line.hourOfWeek));
+  else if (line) scope.set("span", `${line.fromWallMs}-${line.toWallMs}`);
+  if (property) scope.set(property, key || NONE);
+  setQuery({ drill: String(scope) });
+}
+
+/** Returns what `drillDown` put in the address, if anything. */
+export function readDrillDown() {
+  const scope = new URLSearchParams(route.value.query.get("drill") ?? "");
+  const [, fromWallMs, toWallMs] = (scope.get("span")?.match(/^(\d{1,14})-(\d{1,14})$/) ?? []).map(Number);
+  const hour = scope.get("hour")?.match(/^\d{1,3}$/)?.[0];
+  const filters = PROPERTIES.filter((it) => scope.has(it)).map((property) => ({ property, value: scope.get(property) ?? "" }));
+  return { measure: scope.get("measure"), fromWallMs, toWallMs, hourOfWeek: hour === undefined ? undefined : Number(hour), filters };
+}

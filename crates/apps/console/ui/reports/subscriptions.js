@@ -1,0 +1,78 @@
+// The reports that are sent by email.
+
+import { icon } from "../components/icon.js";
+import { Menu } from "../components/menu.js";
+import { whenLoaded } from "../components/states.js";
+import { plain } from "../components/text.js";
+import { ApiError } from "../lib/connect.js";
+import { connection, newId } from "../lib/connection.js";
+import { dateTime } from "../lib/format.js";
+import { useQuery } from "../lib/hooks.js";
+import { html } from "../lib/preact.js";
+import { confirmAction, showForm } from "../settings/kit/dialogs.js";
+import { field, named } from "../settings/kit/draft.js";
+import { t as shared } from "../settings/messages.js";
+import { t } from "./messages.js";
+import { Card } from "./panels.js";
+
+const PERIODS = /** @type {const} */ (["REPORT_INTERVAL_DAY", "REPORT_INTERVAL_WEEK", "REPORT_INTERVAL_MONTH"]);
+
+/**
+ * Edits a subscription, or adds one for the table on screen.
+ * @param {reporting.ListReportSubscriptionsResponse} listed @param {import("./state.js").View} view @param {() => void} reload
+ * @param {reporting.ReportSubscription} [existing]
+ */
+function edit({ subscriptions, emailAccounts }, view, reload, existing) {
+  const query = { ...view.tableQuery, fromDate: "", toDate: "" };
+  showForm({
+    title: existing ? shared("edit") : t("emailReport"),
+    description: existing ? undefined : t("emailReportText"),
+    initial: { name: "", query, period: PERIODS[1], sendHour: 8, account: emailAccounts[0], recipients: [], ...existing },
+    fields: [
+      field("name", shared("name"), { attributes: { required: true, maxlength: 80, readonly: !!existing } }),
+      field("period", t("frequency"), { options: PERIODS.map((it) => [it, t(it)]) }),
+      field("sendHour", t("sendHour", { zone: existing?.query?.timeZone ?? view.timeZone }), { kind: "number", attributes: { required: true, min: 0, max: 23 } }),
+      field("account", t("sender"), { options: named(emailAccounts) }),
+      field("recipients", t("recipients"), { kind: "lines", hint: shared("onePerLine"), attributes: { required: true } }),
+    ],
+    async submit(subscription) {
+      if (!existing && subscriptions.some(({ name }) => name === subscription.name)) throw new ApiError({ message: t("nameTaken") });
+      await connection.call("ReportService/SetReportSubscription", { requestId: newId(), subscription });
+      reload();
+    },
+  });
+}
+
+/** @param {{view: import("./state.js").View}} props */
+export function Subscriptions({ view }) {
+  const query = useQuery((signal) => connection.call("ReportService/ListReportSubscriptions", {}, { signal }), []);
+  const { data, reload } = query;
+  /** @param {string} name */
+  const remove = (name) => confirmAction(shared("removeQuestion", { name }), shared("irreversible"), shared("remove"), () =>
+    connection.call("ReportService/DeleteReportSubscription", { requestId: newId(), name }).then(reload));
+  /** @param {reporting.ReportSubscription} it */
+  const row = (it) => html`<tr key=${it.name}>
+    <th scope="row"><span class="key clip">${plain(it.name)}</span></th>
+    <td>${t(PERIODS.find((period) => period === it.period) ?? PERIODS[0])}</td>
+    <td class="text">${plain(it.recipients.join(", "))}</td>
+    <td class="text">${dateTime(it.nextWallMs)}${it.lastError && html`<p class="toned bad sm">${plain(it.lastError)}</p>`}</td>
+    <td class="n"><${Menu} class="btn small square ghost" label=${shared("actionsFor", { name: it.name })} items=${[
+      { label: shared("edit"), icon: "pencil", onSelect: () => data && edit(data, view, reload, it) },
+      { label: shared("remove"), icon: "trash-2", onSelect: () => remove(it.name) },
+    ]}>${icon("ellipsis")}<//></td>
+  </tr>`;
+  const add = html`<button type="button" class="btn small" disabled=${!data?.emailAccounts.length} onClick=${() => data && edit(data, view, reload)}>
+    ${icon("mail")}${t("emailReport")}
+  </button>`;
+  return html`<${Card} title=${t("deliveries")} class="deliveries" aside=${add}>
+    ${whenLoaded(query, ({ subscriptions, emailAccounts }) => (subscriptions.length === 0
+      ? html`<p class="body muted">${t(emailAccounts.length > 0 ? "noDeliveries" : "noMailbox")}</p>`
+      : html`<div class="rows"><table class="table">
+        <thead><tr>
+          ${[shared("name"), t("frequency"), t("recipients"), t("nextEmail")].map((name) => html`<th scope="col">${name}</th>`)}
+          <th scope="col"><span class="sr">${shared("actions")}</span></th>
+        </tr></thead>
+        <tbody>${subscriptions.map(row)}</tbody>
+      </table></div>`))}
+  <//>`;
+}

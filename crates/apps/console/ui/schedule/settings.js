@@ -1,0 +1,88 @@
+// The form for working-time rules, shift templates and contracts.
+
+import { whenLoaded } from "../components/states.js";
+import { connection, newId } from "../lib/connection.js";
+import { useQuery } from "../lib/hooks.js";
+import { html } from "../lib/preact.js";
+import { field } from "../settings/kit/draft.js";
+import { RevisionForm } from "../settings/kit/page.js";
+import { t } from "./messages.js";
+import { toClock, toMinute } from "./week.js";
+
+/** @typedef {import("../settings/kit/rows.js").Row} Row */
+/** The settings with their lists as rows of text. @typedef {{rules?: workforce.WorkingTimeRules, advisory: boolean, templates: Row[], contracts: Row[]}} Form */
+
+const RULES = /** @type {const} */ ([
+  "minRestHours", "minRestDays", "maxConsecutiveDays", "maxConsecutiveNights", "maxConsecutiveWeekends", "minWeeklyHours", "maxWeeklyHours",
+  "maxWeeklyHoursWithOvertime", "nightStartHour", "nightEndHour", "nightPremiumPercent",
+]);
+const BREAK = String.raw`\d+\*?@\d+-\d+`;
+
+const words = (text = "") => text.split(/[\s,]+/).filter(Boolean);
+
+/** @returns {Promise<{settings: Form, revision: Int64}>} */
+async function load() {
+  const { settings, revision } = await connection.call("ScheduleService/GetScheduleSettings", {});
+  const templates = (settings?.templates ?? []).map((it) => ({
+    name: it.name, start: toClock(it.startMinute), minutes: String(it.minutes), offsets: it.startOffsets.join(" "), sites: it.sites.join(" "),
+    breaks: it.breaks.map((pause) => `${pause.minutes}${pause.paid ? "" : "*"}@${pause.earliestMinute}-${pause.latestMinute}`).join(" "),
+  }));
+  const contracts = (settings?.contracts ?? []).map((it) => ({
+    agent: it.agent, min: String(it.minWeeklyHours), max: String(it.maxWeeklyHours), templates: it.templates.join(" "), excluded: it.excluded ? "1" : "",
+  }));
+  return { settings: { rules: settings?.rules, advisory: !!settings?.advisory, templates, contracts }, revision };
+}
+
+/** @param {Form} form @param {Int64} revision */
+function save(form, revision) {
+  /** @param {string} text */
+  function toBreak(text) {
+    const [minutes, earliestMinute, latestMinute] = text.split(/\D+/).map(Number);
+    return { minutes, earliestMinute, latestMinute, paid: !text.includes("*") };
+  }
+  const templates = form.templates.map((it) => ({
+    name: it.name, startMinute: toMinute(it.start ?? ""), minutes: Number(it.minutes), startOffsets: words(it.offsets).map(Number),
+    sites: words(it.sites), breaks: words(it.breaks).map(toBreak),
+  }));
+  const contracts = form.contracts.map((it) => ({
+    agent: it.agent, minWeeklyHours: Number(it.min), maxWeeklyHours: Number(it.max), templates: words(it.templates), excluded: !!it.excluded,
+  }));
+  return connection.call("ScheduleService/SetScheduleSettings", { requestId: newId(), settings: { ...form, templates, contracts }, revision });
+}
+
+/** @returns {import("../settings/kit/page.js").FieldGroup[]} */
+function groups() {
+  const [required, whole] = [{ required: true }, { type: "number", min: 0, required: true }];
+  const templates = [
+    { key: "name", label: t("name"), share: 1.2, attributes: required },
+    { key: "start", label: t("start"), share: 1.3, attributes: { type: "time", ...required } },
+    { key: "minutes", label: t("minutes"), attributes: whole },
+    { key: "offsets", label: t("offsets"), share: 1.2, attributes: { pattern: String.raw`\s*(-?\d+[\s,]*)*` } },
+    { key: "breaks", label: t("breaks"), share: 3, attributes: { pattern: String.raw`\s*(${BREAK}[\s,]*)*` } },
+    { key: "sites", label: t("sites") },
+  ];
+  /** @type {import("../settings/kit/rows.js").RowColumn[]} */
+  const contracts = [
+    { key: "agent", label: t("agentId"), attributes: required },
+    { key: "min", label: t("minWeeklyHours"), attributes: whole },
+    { key: "max", label: t("maxWeeklyHours"), attributes: whole },
+    { key: "templates", label: t("templates") },
+    { key: "excluded", label: t("planning"), options: [["", t("scheduled")], ["1", t("excluded")]] },
+  ];
+  return [
+    { title: t("routing"), text: t("routingText"), fields: [field("advisory", t("advisoryFlag"), { kind: "flag" })] },
+    { title: t("rules"), text: t("rulesText"), fields: RULES.map((name) => field(["rules", name], t(name), { kind: "number", attributes: whole })) },
+    { title: t("templates"), text: t("templatesText"), fields: [
+      field("templates", t("templates"), { kind: "rows", hint: t("templatesHint"), rows: { columns: templates, addLabel: t("addTemplate"), max: 32 } }),
+    ] },
+    { title: t("contracts"), text: t("contractsText"), fields: [
+      field("contracts", t("contracts"), { kind: "rows", rows: { columns: contracts, addLabel: t("addContract"), max: 2000, blank: { min: "0", max: "20" } } }),
+    ] },
+  ];
+}
+
+export function Rules() {
+  return html`<div class="settings schedule-rules"><div class="content">
+    ${whenLoaded(useQuery(load, []), (initial) => html`<${RevisionForm} initial=${initial} load=${load} save=${save} groups=${groups()} />`)}
+  </div></div>`;
+}

@@ -1,0 +1,264 @@
+//! The solver's view of the agents: the shifts that each could work, and the rules that forbid one.
+//!
+//! Removing a shift never breaks a rule other than the weekly minimum, so rules are only tested when
+//! a shift is added.
+
+use std::ops::Range;
+
+use jiff::civil::Date;
+
+use crate::shift::{local_date, local_time, overlap_ms, to_ms};
+use crate::staffing::all_needs;
+use crate::{Agent, Problem, Rule, Shift, Template};
+
+/// The bit of the week's first day in a set of dates.
+const FIRST_BIT: u32 = 64;
+/// How much dearer each recent night shift makes an agent's night premium.
+const NIGHT_ROTATION: f64 = 0.05;
+/// How much dearer each recent weekend shift makes an agent's weekend hour.
+const WEEKEND_ROTATION: f64 = 0.005;
+
+/// A shift that agents of one site can work.
+pub(crate) struct Candidate<'a> {
+    pub template: &'a Template,
+    /// The local date, as days after the first.
+    pub day: usize,
+    pub period: Range<u64>,
+    pub paid_minutes: u32,
+    /// The cost of the night hours on top of their pay, in paid minutes.
+    pub night_premium: f64,
+    is_night: bool,
+    is_weekend: bool,
+}
+
+/// The dates and the time that an agent works.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Load {
+    days: u128,
+    nights: u128,
+    /// The paid minutes in this week.
+    pub minutes: u32,
+}
+
+impl Load {
+    pub fn add(&mut self, candidate: &Candidate) {
+        let bit = FIRST_BIT + candidate.day as u32;
+        self.days |= 1 << bit;
+        self.nights |= u128::from(candidate.is_night) << bit;
+        self.minutes = self.minutes.saturating_add(candidate.paid_minutes);
+    }
+}
+
+/// One agent's options and commitments.
+pub(crate) struct Member {
+    /// The indexes of the candidates that the site and the contract allow, for each day.
+    pub options: [Vec<usize>; 7],
+    pub min_minutes: u32,
+    pub max_minutes: u32,
+    /// The load of the shifts that the solver cannot change.
+    pub fixed: Load,
+    /// The periods of those shifts that are near this week.
+    pub busy: Vec<Range<u64>>,
+    recent_nights: f64,
+    recent_weekend_days: f64,
+}
+
+pub(crate) struct Roster<'a> {
+    pub problem: &'a Problem,
+    pub candidates: Vec<Candidate<'a>>,
+    pub members: Vec<Member>,
+}
+
+fn is_weekend(date: Date) -> bool {
+    date.weekday().to_monday_zero_offset() >= 5
+}
+
+/// Returns the template's shifts on one date at the agent's site.
+fn shifts_on(template: &Template, agent: &Agent, date: Date) -> impl Iterator<Item = Shift> {
+    let default = template.start_offsets.is_empty().then_some(0);
+    let offsets = template.start_offsets.iter().copied().chain(default);
+    offsets.filter_map(move |offset| template.shift(0, &agent.time_zone, date, offset))
+}
+
+impl<'a> Roster<'a> {
+    /// Prepares a valid problem in which `shifts` and the agents' other shifts are fixed.
+    pub fn new(problem: &'a Problem, shifts: &[Shift]) -> Self {
+        let mut roster = Self {
+            problem,
+            candidates: Vec::new(),
+            members: Vec::new(),
+        };
+        let mut zones: Vec<(&Agent, Range<usize>)> = Vec::new();
+        for (index, agent) in problem.agents.iter().enumerate() {
+            let known = zones
+                .iter()
+                .find(|(other, _)| other.time_zone == agent.time_zone);
+            let candidates = known.map(|(_, range)| range.clone()).unwrap_or_else(|| {
+                let range = roster.add_candidates(agent);
+                zones.push((agent, range.clone()));
+                range
+            });
+            let own = shifts.iter().filter(|shift| shift.agent == index);
+            let mut member = Member::new(problem, agent, own.chain(&agent.other_shifts));
+            for at in candidates.filter(|&at| agent.may_work(roster.candidates[at].template)) {
+                member.options[roster.candidates[at].day].push(at);
+            }
+            roster.members.push(member);
+        }
+        roster
+    }
+
+    /// Adds the candidates of the agent's time zone in order of their start, and returns their indexes.
+    fn add_candidates(&mut self, agent: &Agent) -> Range<usize> {
+        let (problem, first) = (self.problem, self.candidates.len());
+        let (zone, rules) = (&agent.time_zone, &problem.rules);
+        for day in 0..7 {
+            let date = problem.date(day as i64);
+            for template in &problem.templates {
+                self.candidates
+                    .extend(shifts_on(template, agent, date).map(|shift| Candidate {
+                        template,
+                        day,
+                        period: shift.period(),
+                        paid_minutes: shift.paid_minutes(),
+                        night_premium: f64::from(shift.night_minutes(zone, rules))
+                            * f64::from(rules.night_premium_percent)
+                            / 100.0,
+                        is_night: shift.is_night(zone, rules),
+                        is_weekend: is_weekend(date),
+                    }));
+            }
+        }
+        self.candidates[first..].sort_by_key(|candidate| candidate.period.start);
+        first..self.candidates.len()
+    }
+
+    /// Returns the requirements without those that the next week's shifts can serve.
+    pub fn needs(&self) -> Vec<Vec<u32>> {
+        let problem = self.problem;
+        let mut handover_ms = vec![None; problem.queues.len()];
+        for agent in &problem.agents {
+            let templates = problem
+                .templates
+                .iter()
+                .filter(|template| agent.may_work(template));
+            let next = templates.flat_map(|template| shifts_on(template, agent, problem.date(7)));
+            let first_ms = next.map(|shift| shift.start_wall_ms).min();
+            for &queue in &agent.queues {
+                handover_ms[queue] = handover_ms[queue].into_iter().chain(first_ms).min();
+            }
+        }
+        let mut needs = all_needs(problem);
+        for (need, handover_ms) in needs.iter_mut().zip(handover_ms) {
+            for (interval, agents) in need.iter_mut().enumerate() {
+                if handover_ms.is_some_and(|ms| ms <= problem.interval(interval).start) {
+                    *agents = 0;
+                }
+            }
+        }
+        needs
+    }
+
+    /// Returns the cost of a shift in paid minutes. Recent nights and weekends raise it, which
+    /// passes such shifts on to other agents.
+    pub fn cost(&self, agent: usize, candidate: &Candidate) -> f64 {
+        let member = &self.members[agent];
+        let weekend = if candidate.is_weekend {
+            member.recent_weekend_days
+        } else {
+            0.0
+        };
+        f64::from(candidate.paid_minutes) * (1.0 + WEEKEND_ROTATION * weekend)
+            + candidate.night_premium * (1.0 + NIGHT_ROTATION * member.recent_nights)
+    }
+
+    /// Returns a rule that forbids a further shift for an agent who also works `planned`.
+    pub fn obstacle(&self, agent: usize, planned: &[usize], candidate: &Candidate) -> Option<Rule> {
+        let (member, rules) = (&self.members[agent], &self.problem.rules);
+        let period = &candidate.period;
+        if self.problem.agents[agent]
+            .time_off
+            .iter()
+            .any(|off| overlap_ms(off, period) > 0)
+        {
+            return Some(Rule::TimeOff);
+        }
+        let planned = planned.iter().map(|&at| &self.candidates[at]);
+        let mut load = member.fixed;
+        planned.clone().for_each(|shift| load.add(shift));
+        let bit = FIRST_BIT + candidate.day as u32;
+        let is_second_shift = load.days & (1 << bit) != 0;
+        load.add(candidate);
+        let rest_ms = to_ms(rules.min_rest_minutes).max(1);
+        let with_rest = period.start.saturating_sub(rest_ms)..period.end + rest_ms;
+        let mut busy = planned.map(|shift| &shift.period).chain(&member.busy);
+        let run =
+            |dates: u128| (dates >> bit).trailing_ones() + (dates << (128 - bit)).leading_ones();
+        if load.minutes > member.max_minutes {
+            Some(Rule::MaxWeeklyHours)
+        } else if 7 - ((load.days >> FIRST_BIT) & 0x7f).count_ones() < rules.min_rest_days {
+            Some(Rule::RestDays)
+        } else if is_second_shift || busy.any(|other| overlap_ms(other, &with_rest) > 0) {
+            Some(Rule::MinRest)
+        } else if run(load.days) > rules.max_consecutive_days {
+            Some(Rule::ConsecutiveDays)
+        } else if candidate.is_night && run(load.nights) > rules.max_consecutive_nights {
+            Some(Rule::ConsecutiveNights)
+        } else if candidate.is_weekend && self.has_too_many_weekends(load.days, candidate.day) {
+            Some(Rule::WeekendRotation)
+        } else {
+            None
+        }
+    }
+
+    fn has_too_many_weekends(&self, days: u128, day: usize) -> bool {
+        let weekday = self.problem.first_day.weekday().to_monday_zero_offset() as u32 + day as u32;
+        let saturday = FIRST_BIT + day as u32 - u32::from(weekday % 7 == 6);
+        let is_worked = |bit: &u32| (days >> bit) & 0b11 != 0;
+        let later = (saturday..128).step_by(7).take_while(is_worked).count();
+        let earlier = (0..=saturday - 7)
+            .rev()
+            .step_by(7)
+            .take_while(is_worked)
+            .count();
+        let limit = self.problem.rules.max_consecutive_weekends as usize;
+        limit > 0 && earlier + later > limit
+    }
+}
+
+impl Member {
+    fn new<'s>(problem: &Problem, agent: &Agent, fixed: impl Iterator<Item = &'s Shift>) -> Self {
+        let (min_minutes, max_minutes) = problem.weekly_minutes(agent);
+        let mut member = Self {
+            options: Default::default(),
+            min_minutes,
+            max_minutes,
+            fixed: Load::default(),
+            busy: Vec::new(),
+            recent_nights: 0.0,
+            recent_weekend_days: 0.0,
+        };
+        let (zone, rest_ms) = (&agent.time_zone, to_ms(problem.rules.min_rest_minutes) + 1);
+        let midnight = |day| local_time(zone, problem.date(day), 0).unwrap_or(0);
+        let near = midnight(0).saturating_sub(rest_ms)..midnight(8) + rest_ms;
+        for shift in fixed {
+            let date = local_date(zone, shift.start_wall_ms);
+            let day = date.duration_since(problem.first_day).as_hours() / 24;
+            let is_night = shift.is_night(zone, &problem.rules);
+            if let Ok(bit @ 0..128) = u32::try_from(i64::from(FIRST_BIT) + day) {
+                member.fixed.days |= 1 << bit;
+                member.fixed.nights |= u128::from(is_night) << bit;
+            }
+            if (0..7).contains(&day) {
+                member.fixed.minutes = member.fixed.minutes.saturating_add(shift.paid_minutes());
+            } else if (-28..0).contains(&day) {
+                member.recent_nights += f64::from(is_night);
+                member.recent_weekend_days += f64::from(is_weekend(date));
+            }
+            if overlap_ms(&shift.period(), &near) > 0 {
+                member.busy.push(shift.period());
+            }
+        }
+        member
+    }
+}

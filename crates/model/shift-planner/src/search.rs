@@ -1,0 +1,370 @@
+//! The local search, which replans a few days of one agent at a time.
+//!
+//! A shift is worth the shortfall that it removes, at a price per pool and interval, minus its cost.
+//! Prices rise where a shortfall persists, until a shift or a break moves there. After each
+//! round they fall, and the least useful shifts are dropped. This is the breakout method of Morris
+//! (1993).
+//!
+//! Invariant: the current weeks break no rule except the weekly minimum.
+
+use std::ops::Range;
+
+use crate::roster::{Candidate, Roster};
+use crate::staffing::Staffing;
+use crate::{Activity, Shift};
+
+/// The price of a missing minute at the start, in paid minutes.
+const PRICE_START: f64 = 2.0;
+/// The bounds of a price. The highest justifies a whole shift to cover one break.
+const PRICE_MIN: f64 = 0.7;
+const PRICE_MAX: f64 = 400.0;
+/// The factor by which a price rises after each pass over the agents that leaves a shortfall.
+const PRICE_RISE: f64 = 1.15;
+/// The factor by which all prices fall after each round.
+const PRICE_FALL: f64 = 0.7;
+/// The price of a minute below a weekly minimum, which outweighs any shortfall.
+const CONTRACT_PRICE: f64 = 10_000.0;
+/// The most passes with rising prices in a round.
+const PASSES: usize = 60;
+/// The passes at the highest price that end a round.
+const REPAIR_PASSES: usize = 8;
+
+/// A candidate with the position of each break.
+#[derive(Clone, Copy)]
+pub(crate) struct Choice {
+    pub candidate: usize,
+    pub breaks: [u32; 8],
+}
+
+/// One agent's shifts.
+#[derive(Clone, Default)]
+pub(crate) struct Week {
+    pub choices: Vec<Choice>,
+    /// Training, with the candidate that holds it. The search does not change these shifts.
+    pub training: Vec<(usize, Activity)>,
+}
+
+/// The minutes below weekly minimums, the weighted shortfall, and the cost. Lower is better.
+type Score = (u64, f64, f64);
+
+pub(crate) struct Search<'a> {
+    pub roster: &'a Roster<'a>,
+    pub staffing: Staffing<'a>,
+    pub weeks: Vec<Week>,
+    /// The price of a missing minute, for each pool and interval.
+    prices: Vec<Vec<f64>>,
+    /// The seconds that the agent being replanned could usefully work in each interval.
+    room: Vec<i64>,
+    /// The state of the generator that varies the moves. It always starts from the same value.
+    random: u64,
+}
+
+impl<'a> Search<'a> {
+    pub fn new(roster: &'a Roster<'a>, staffing: Staffing<'a>) -> Self {
+        let intervals = staffing.flows.len();
+        Self {
+            roster,
+            weeks: vec![Week::default(); roster.members.len()],
+            prices: vec![vec![PRICE_START; intervals]; staffing.network.pools.len()],
+            room: vec![0; intervals],
+            random: 0,
+            staffing,
+        }
+    }
+
+    /// Returns a number below `limit`, from a linear congruential generator with Knuth's constants.
+    fn below(&mut self, limit: u32) -> u32 {
+        self.random = self
+            .random
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1_442_695_040_888_963_407);
+        (((self.random >> 32) * u64::from(limit)) >> 32) as u32
+    }
+
+    pub fn pool(&self, agent: usize) -> usize {
+        self.staffing.network.pool_of[agent]
+    }
+
+    /// Adds a shift to the staffing (`sign` 1), or removes it (`sign` -1).
+    pub fn staff(&mut self, agent: usize, choice: &Choice, sign: i64) {
+        let (pool, candidate) = (self.pool(agent), &self.roster.candidates[choice.candidate]);
+        let mut from = candidate.period.start;
+        for (rule, &position) in candidate.template.breaks.iter().zip(&choice.breaks) {
+            let pause = rule.period(candidate.period.start, position);
+            self.staffing.change(pool, &(from..pause.start), sign);
+            from = pause.end;
+        }
+        self.staffing
+            .change(pool, &(from..candidate.period.end), sign);
+    }
+
+    /// Returns a choice as a shift, with its breaks and training.
+    pub fn shift(&self, agent: usize, choice: &Choice) -> Shift {
+        let Candidate {
+            template, period, ..
+        } = &self.roster.candidates[choice.candidate];
+        let breaks = template.breaks.iter().zip(choice.breaks);
+        let breaks = breaks.map(|(rule, position)| rule.activity(period.start, position));
+        let training = self.weeks[agent]
+            .training
+            .iter()
+            .filter(|(at, _)| *at == choice.candidate);
+        let mut activities: Vec<_> = breaks.chain(training.map(|(_, a)| a.clone())).collect();
+        activities.sort_by_key(|activity| activity.start_wall_ms);
+        Shift {
+            agent,
+            template: template.name.clone(),
+            start_wall_ms: period.start,
+            end_wall_ms: period.end,
+            activities,
+        }
+    }
+
+    /// Searches for `rounds` rounds and keeps the best weeks. Returns false if it was stopped.
+    pub fn improve(&mut self, rounds: usize, should_stop: &dyn Fn() -> bool) -> bool {
+        let mut best = (self.score(), self.weeks.clone());
+        let mut is_complete = true;
+        for _ in 0..rounds {
+            for _ in 0..PASSES {
+                is_complete = is_complete && self.pass(&mut best, should_stop);
+                if !is_complete || !self.raise_prices() {
+                    break;
+                }
+            }
+            // At the highest price, every gap that can be closed is closed.
+            let highest = vec![vec![PRICE_MAX; self.room.len()]; self.prices.len()];
+            let learned = std::mem::replace(&mut self.prices, highest);
+            for _ in 0..REPAIR_PASSES {
+                is_complete = is_complete && self.pass(&mut best, should_stop);
+            }
+            self.prices = learned;
+            for price in self.prices.iter_mut().flatten() {
+                *price = (*price * PRICE_FALL).max(PRICE_MIN);
+            }
+        }
+        for (agent, week) in best.1.into_iter().enumerate() {
+            week.choices
+                .iter()
+                .for_each(|choice| self.staff(agent, choice, 1));
+            let old = std::mem::replace(&mut self.weeks[agent], week);
+            old.choices
+                .iter()
+                .for_each(|choice| self.staff(agent, choice, -1));
+        }
+        is_complete
+    }
+
+    /// Replans every agent once and updates `best`. Returns false if it was stopped.
+    fn pass(&mut self, best: &mut (Score, Vec<Week>), should_stop: &dyn Fn() -> bool) -> bool {
+        let is_complete = (0..self.weeks.len()).all(|agent| {
+            self.replan(agent);
+            agent % 64 != 0 || !should_stop()
+        });
+        let score = self.score();
+        if score < best.0 {
+            *best = (score, self.weeks.clone());
+        }
+        is_complete
+    }
+
+    /// Raises the prices wherever a pool could reduce a shortfall. Returns true if any rose.
+    fn raise_prices(&mut self) -> bool {
+        let mut has_risen = false;
+        for (pool, prices) in self.prices.iter_mut().enumerate() {
+            for (interval, price) in prices.iter_mut().enumerate() {
+                if *price < PRICE_MAX && self.staffing.room(pool, interval) > 0 {
+                    *price *= PRICE_RISE;
+                    has_risen = true;
+                }
+            }
+        }
+        has_risen
+    }
+
+    fn score(&self) -> Score {
+        let (mut below_minimum, mut cost) = (0, 0.0);
+        for (agent, week) in self.weeks.iter().enumerate() {
+            let candidates: Vec<_> = week.choices.iter().map(|choice| choice.candidate).collect();
+            below_minimum += u64::from(self.missing_minutes(agent, &candidates));
+            let costs = candidates
+                .iter()
+                .map(|&at| self.roster.cost(agent, &self.roster.candidates[at]));
+            cost += costs.sum::<f64>();
+        }
+        // The square prefers several small gaps to one deep gap.
+        let shortfalls = self.staffing.flows.iter().map(|flow| flow.shortfall as f64);
+        (
+            below_minimum,
+            shortfalls.map(|s| s + s * s / 36_000.0).sum(),
+            cost,
+        )
+    }
+
+    fn missing_minutes(&self, agent: usize, planned: &[usize]) -> u32 {
+        let member = &self.roster.members[agent];
+        let paid: u32 = planned
+            .iter()
+            .map(|&at| self.roster.candidates[at].paid_minutes)
+            .sum();
+        member
+            .min_minutes
+            .saturating_sub(member.fixed.minutes)
+            .saturating_sub(paid)
+    }
+
+    /// Clears some of an agent's days and refills them greedily, unless the result is worse.
+    fn replan(&mut self, agent: usize) {
+        let roster = self.roster;
+        let mut days = [self.below(8) == 0; 7];
+        for _ in 0..3 {
+            days[self.below(7) as usize] = true;
+        }
+        for (at, _) in &self.weeks[agent].training {
+            days[roster.candidates[*at].day] = false;
+        }
+        let all = std::mem::take(&mut self.weeks[agent].choices).into_iter();
+        let (old, mut kept): (Vec<_>, Vec<_>) =
+            all.partition(|c| days[roster.candidates[c.candidate].day]);
+        old.iter().for_each(|choice| self.staff(agent, choice, -1));
+        let mut planned: Vec<_> = kept
+            .iter()
+            .chain(&old)
+            .map(|choice| choice.candidate)
+            .collect();
+        let old_missing = self.missing_minutes(agent, &planned);
+        planned.truncate(kept.len());
+        let needs_hours = self.missing_minutes(agent, &planned) > 0;
+        let mut options = Vec::new();
+        for day in (0..7).filter(|&day| days[day]) {
+            self.rate_day(agent, day, needs_hours, &mut options);
+        }
+        let old_value: f64 = old.iter().map(|choice| self.value(agent, choice)).sum();
+        let (new, new_value) = self.fill(agent, &mut planned, options);
+        let fewer_missing =
+            f64::from(old_missing) - f64::from(self.missing_minutes(agent, &planned));
+        let is_accepted = new_value + CONTRACT_PRICE * fewer_missing >= old_value - 1e-6;
+        for choice in if is_accepted { new } else { old } {
+            self.staff(agent, &choice, 1);
+            kept.push(choice);
+        }
+        self.weeks[agent].choices = kept;
+    }
+
+    /// Adds a day's shifts to `options` with their best breaks and their values. Shifts that cost
+    /// more than they are worth are left out, unless the agent needs hours.
+    fn rate_day(
+        &mut self,
+        agent: usize,
+        day: usize,
+        needs_hours: bool,
+        options: &mut Vec<(f64, Choice)>,
+    ) {
+        let (roster, network, pool) = (self.roster, self.staffing.network, self.pool(agent));
+        let mut known_until = 0;
+        for &at in &roster.members[agent].options[day] {
+            let candidate = &roster.candidates[at];
+            let span = network.span(&candidate.period);
+            for interval in span.start.max(known_until)..span.end {
+                self.room[interval] = self.staffing.room(pool, interval);
+            }
+            known_until = known_until.max(span.end);
+            let mut value = self.gain(pool, &candidate.period) - roster.cost(agent, candidate);
+            if value <= 0.0 && !needs_hours {
+                continue;
+            }
+            let mut choice = Choice {
+                candidate: at,
+                breaks: [0; 8],
+            };
+            for (rule, best) in candidate.template.breaks.iter().zip(&mut choice.breaks) {
+                let (positions, mut least) = (rule.positions(), f64::INFINITY);
+                let first = self.below(positions);
+                for position in (first..positions).chain(0..first) {
+                    let pause = rule.period(candidate.period.start, position);
+                    let loss = self.loss(pool, &candidate.period, &pause);
+                    if loss < least {
+                        (least, *best) = (loss, position);
+                    }
+                    if loss == 0.0 {
+                        break;
+                    }
+                }
+                value -= least;
+            }
+            options.push((value, choice));
+        }
+    }
+
+    /// Adds the most valuable options that the rules allow to `planned`. Returns them with their value.
+    fn fill(
+        &mut self,
+        agent: usize,
+        planned: &mut Vec<usize>,
+        mut options: Vec<(f64, Choice)>,
+    ) -> (Vec<Choice>, f64) {
+        let roster = self.roster;
+        // Contract hours are paid anyway. Sometimes they come first, which favors long shifts.
+        let refund = if self.below(2) == 0 {
+            1.0
+        } else {
+            CONTRACT_PRICE
+        };
+        // Shuffling breaks ties.
+        for at in 1..options.len() {
+            let other = self.below(at as u32 + 1) as usize;
+            options.swap(at, other);
+        }
+        let (mut chosen, mut total) = (Vec::new(), 0.0);
+        loop {
+            let missing = self.missing_minutes(agent, planned);
+            let (mut best, mut highest) = (None, if missing > 0 { f64::NEG_INFINITY } else { 0.0 });
+            for option in &options {
+                let candidate = &roster.candidates[option.1.candidate];
+                let rank = option.0 + refund * f64::from(missing.min(candidate.paid_minutes));
+                if rank > highest && roster.obstacle(agent, planned, candidate).is_none() {
+                    (best, highest) = (Some(*option), rank);
+                }
+            }
+            let Some((value, choice)) = best else {
+                return (chosen, total);
+            };
+            let day = roster.candidates[choice.candidate].day;
+            options.retain(|option| roster.candidates[option.1.candidate].day != day);
+            planned.push(choice.candidate);
+            chosen.push(choice);
+            total += value;
+        }
+    }
+
+    fn value(&self, agent: usize, choice: &Choice) -> f64 {
+        let (pool, candidate) = (self.pool(agent), &self.roster.candidates[choice.candidate]);
+        let period = &candidate.period;
+        let breaks = candidate.template.breaks.iter().zip(choice.breaks);
+        let losses =
+            breaks.map(|(rule, at)| self.loss(pool, period, &rule.period(period.start, at)));
+        self.gain(pool, period) - self.roster.cost(agent, candidate) - losses.sum::<f64>()
+    }
+
+    /// Returns the price of the shortfall that a shift without breaks removes, in paid minutes.
+    fn gain(&self, pool: usize, shift: &Range<u64>) -> f64 {
+        let (network, prices, mut sum) = (self.staffing.network, &self.prices[pool], 0.0);
+        for interval in network.span(shift) {
+            if self.room[interval] > 0 {
+                sum += prices[interval]
+                    * self.room[interval].min(network.seconds(shift, interval)) as f64;
+            }
+        }
+        sum / 60.0
+    }
+
+    /// Returns the part of a shift's [`Self::gain`] that a break takes away.
+    fn loss(&self, pool: usize, shift: &Range<u64>, pause: &Range<u64>) -> f64 {
+        let (network, mut sum) = (self.staffing.network, 0.0);
+        for interval in network.span(pause) {
+            let unneeded = (network.seconds(shift, interval) - self.room[interval]).max(0);
+            let lost = (network.seconds(pause, interval) - unneeded).max(0);
+            sum += self.prices[pool][interval] * lost as f64;
+        }
+        sum / 60.0
+    }
+}

@@ -1,0 +1,281 @@
+//! Divides the agents on duty between the queues that they may serve.
+//!
+//! Agents who serve the same queues form a pool. In each interval, the pools' time flows to the queues'
+//! requirements. Amounts are agent-seconds.
+//!
+//! Invariant: every interval holds a maximum flow, so its shortfall is the least possible.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use crate::{INTERVAL_MS, Problem, QueueCoverage, Shift};
+
+/// One agent's time in one interval.
+pub(crate) const INTERVAL_S: i64 = (INTERVAL_MS / 1_000) as i64;
+
+/// The graph of pools and queues.
+pub(crate) struct Network {
+    /// Each agent's pool.
+    pub pool_of: Vec<usize>,
+    /// Each pool's links, as pairs of the link's index and a queue.
+    pub pools: Vec<Vec<(usize, usize)>>,
+    /// Each queue's links, as pairs of the link's index and a pool.
+    pub queues: Vec<Vec<(usize, usize)>>,
+    start_wall_ms: u64,
+    intervals: usize,
+}
+
+impl Network {
+    pub fn new(problem: &Problem) -> Self {
+        let mut network = Self {
+            pool_of: Vec::new(),
+            pools: Vec::new(),
+            queues: vec![Vec::new(); problem.queues.len()],
+            start_wall_ms: problem.start_wall_ms,
+            intervals: problem.intervals(),
+        };
+        let (mut known, mut links) = (BTreeMap::new(), 0..);
+        for agent in &problem.agents {
+            let mut queues = agent.queues.clone();
+            queues.sort_unstable();
+            queues.dedup();
+            let pool = *known.entry(queues).or_insert_with_key(|queues| {
+                let own: Vec<_> = queues
+                    .iter()
+                    .zip(&mut links)
+                    .map(|(&q, link)| (link, q))
+                    .collect();
+                for &(link, queue) in &own {
+                    network.queues[queue].push((link, network.pools.len()));
+                }
+                network.pools.push(own);
+                network.pools.len() - 1
+            });
+            network.pool_of.push(pool);
+        }
+        network
+    }
+
+    /// Returns the intervals that a period touches.
+    pub fn span(&self, period: &Range<u64>) -> Range<usize> {
+        let first = period.start.saturating_sub(self.start_wall_ms) / INTERVAL_MS;
+        let end = period
+            .end
+            .saturating_sub(self.start_wall_ms)
+            .div_ceil(INTERVAL_MS);
+        let end = end.min(self.intervals as u64);
+        first.min(end) as usize..end as usize
+    }
+
+    /// Returns the seconds of a period that fall in an interval.
+    pub fn seconds(&self, period: &Range<u64>, interval: usize) -> i64 {
+        let start = self.start_wall_ms + interval as u64 * INTERVAL_MS;
+        let ms = period
+            .end
+            .min(start + INTERVAL_MS)
+            .saturating_sub(period.start.max(start));
+        (ms / 1_000) as i64
+    }
+}
+
+/// The flow in one interval.
+#[derive(Clone, Default)]
+pub(crate) struct Flow {
+    /// The time that each link carries.
+    carried: Vec<i64>,
+    /// Each pool's unused time.
+    pub spare: Vec<i64>,
+    /// Each queue's unmet requirement.
+    pub missing: Vec<i64>,
+    /// The sum of `missing`.
+    pub shortfall: i64,
+}
+
+impl Flow {
+    /// Moves up to `limit` from a pool to a queue that lacks time, along one augmenting path.
+    fn push(&mut self, network: &Network, pool: usize, limit: i64, visited: &mut u128) -> i64 {
+        for &(link, queue) in &network.pools[pool] {
+            let moved = limit.min(self.missing[queue]);
+            if moved > 0 {
+                self.missing[queue] -= moved;
+                self.shortfall -= moved;
+                self.carried[link] += moved;
+                return moved;
+            }
+        }
+        for &(link, queue) in &network.pools[pool] {
+            if *visited & (1 << queue) != 0 {
+                continue;
+            }
+            *visited |= 1 << queue;
+            for &(other_link, other) in &network.queues[queue] {
+                let limit = limit.min(self.carried[other_link]);
+                if other == pool || limit == 0 {
+                    continue;
+                }
+                let moved = self.push(network, other, limit, visited);
+                if moved > 0 {
+                    self.carried[other_link] -= moved;
+                    self.carried[link] += moved;
+                    return moved;
+                }
+            }
+        }
+        0
+    }
+
+    /// Uses as much of a pool's spare time as possible.
+    fn drain(&mut self, network: &Network, pool: usize) {
+        while self.shortfall > 0 && self.spare[pool] > 0 {
+            match self.push(network, pool, self.spare[pool], &mut 0) {
+                0 => break,
+                moved => self.spare[pool] -= moved,
+            }
+        }
+    }
+
+    /// Adds time to a pool, or removes time that was added before.
+    fn change(&mut self, network: &Network, pool: usize, seconds: i64) {
+        self.spare[pool] += seconds;
+        if seconds > 0 {
+            return self.drain(network, pool);
+        }
+        if self.spare[pool] >= 0 {
+            return;
+        }
+        for &(link, queue) in &network.pools[pool] {
+            let taken = self.carried[link].min(-self.spare[pool]);
+            self.carried[link] -= taken;
+            self.spare[pool] += taken;
+            self.missing[queue] += taken;
+            self.shortfall += taken;
+        }
+        (0..network.pools.len()).for_each(|pool| self.drain(network, pool));
+    }
+}
+
+/// The flows of all intervals.
+pub(crate) struct Staffing<'a> {
+    pub network: &'a Network,
+    pub flows: Vec<Flow>,
+    scratch: Flow,
+}
+
+impl<'a> Staffing<'a> {
+    /// Staffs a valid problem with `shifts` and the agents' other shifts. `needs` holds the agents
+    /// for each queue and interval.
+    pub fn new(
+        problem: &Problem,
+        network: &'a Network,
+        needs: &[Vec<u32>],
+        shifts: &[Shift],
+    ) -> Self {
+        let scratch = Flow {
+            carried: vec![0; network.pools.iter().map(Vec::len).sum()],
+            spare: vec![0; network.pools.len()],
+            missing: vec![0; needs.len()],
+            shortfall: 0,
+        };
+        let flows = vec![scratch.clone(); network.intervals];
+        let mut staffing = Self {
+            network,
+            flows,
+            scratch,
+        };
+        let agents = problem.agents.iter().enumerate();
+        let others = agents.flat_map(|(at, agent)| agent.other_shifts.iter().map(move |s| (at, s)));
+        for (agent, shift) in shifts
+            .iter()
+            .map(|shift| (shift.agent, shift))
+            .chain(others)
+        {
+            if let Some(&pool) = network.pool_of.get(agent) {
+                staffing.change_shift(pool, shift, 1);
+            }
+        }
+        // Raising all requirements in steps spreads a shortage over the queues.
+        const STEPS: i64 = 10;
+        for (interval, flow) in staffing.flows.iter_mut().enumerate() {
+            for _ in 0..STEPS {
+                for (missing, need) in flow.missing.iter_mut().zip(needs) {
+                    let step = i64::from(need[interval]) * INTERVAL_S / STEPS;
+                    *missing += step;
+                    flow.shortfall += step;
+                }
+                (0..network.pools.len()).for_each(|pool| flow.drain(network, pool));
+            }
+        }
+        staffing
+    }
+
+    /// Adds one agent to a pool for a period (`sign` 1), or removes one (`sign` -1).
+    pub fn change(&mut self, pool: usize, period: &Range<u64>, sign: i64) {
+        for interval in self.network.span(period) {
+            let seconds = sign * self.network.seconds(period, interval);
+            self.flows[interval].change(self.network, pool, seconds);
+        }
+    }
+
+    pub fn change_shift(&mut self, pool: usize, shift: &Shift, sign: i64) {
+        for period in shift.duty_periods() {
+            self.change(pool, &period, sign);
+        }
+    }
+
+    /// Returns the shortfall that one more agent of a pool would remove from an interval.
+    pub fn room(&mut self, pool: usize, interval: usize) -> i64 {
+        let flow = &self.flows[interval];
+        if flow.shortfall == 0 || flow.spare[pool] > 0 {
+            return 0;
+        }
+        self.scratch.carried.copy_from_slice(&flow.carried);
+        self.scratch.missing.copy_from_slice(&flow.missing);
+        self.scratch.shortfall = flow.shortfall;
+        self.scratch.spare[pool] = INTERVAL_S;
+        self.scratch.drain(self.network, pool);
+        flow.shortfall - self.scratch.shortfall
+    }
+}
+
+/// Returns every queue's requirements.
+pub(crate) fn all_needs(problem: &Problem) -> Vec<Vec<u32>> {
+    problem
+        .queues
+        .iter()
+        .map(|queue| queue.agents.clone())
+        .collect()
+}
+
+/// Returns the agents that `shifts` and the agents' other shifts give each queue in each half hour.
+///
+/// Agents are divided so that as much of the requirements as possible is met. The remaining agents
+/// are divided in proportion to the requirements. An invalid problem has no coverage.
+pub fn coverage(problem: &Problem, shifts: &[Shift]) -> Vec<QueueCoverage> {
+    let empty = QueueCoverage {
+        agents: vec![0.0; problem.intervals()],
+    };
+    let mut coverage = vec![empty; problem.queues.len()];
+    if problem.validate().is_err() {
+        return coverage;
+    }
+    let (network, needs) = (Network::new(problem), all_needs(problem));
+    let staffing = Staffing::new(problem, &network, &needs, shifts);
+    for (interval, flow) in staffing.flows.iter().enumerate() {
+        let mut seconds = vec![0; needs.len()];
+        for (links, &spare) in network.pools.iter().zip(&flow.spare) {
+            let is_idle = links.iter().all(|&(_, queue)| needs[queue][interval] == 0);
+            let share = |queue: usize| i64::from(needs[queue][interval]) + i64::from(is_idle);
+            let (mut spare, mut shares) =
+                (spare, links.iter().map(|link| share(link.1)).sum::<i64>());
+            for &(link, queue) in links {
+                let extra = spare * share(queue) / shares.max(1);
+                (spare, shares) = (spare - extra, shares - share(queue));
+                seconds[queue] += flow.carried[link] + extra;
+            }
+        }
+        for (queue, seconds) in coverage.iter_mut().zip(seconds) {
+            queue.agents[interval] = seconds as f64 / INTERVAL_S as f64;
+        }
+    }
+    coverage
+}

@@ -1,0 +1,122 @@
+//! Collects one month's figures from the history, the quality reviews and the schedules.
+//!
+//! If one of those sources fails, the request fails, because a score that silently omits a measure
+//! could decide someone's pay.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use jiff::civil::Date;
+use jiff::{Timestamp, ToSpan as _};
+use proto_api::v1::Refusal;
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{field_invalid, internal};
+use requests::methods::Handlers;
+use service_kit::{AgentTotals, agent_profile, principal};
+use types::routing_config::RoutingConfig;
+
+use crate::{Service, display_name, may_see, score, settings, v1};
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
+    handlers.add::<v1::GetScorecardsRequest>(|service, request, call| {
+        Box::pin(get(service, request, call))
+    });
+}
+
+/// Returns the name of a month and the part of it that has passed. An empty name is the current one.
+pub(crate) fn month(
+    name: &str,
+    time_zone: &str,
+    now_ms: u64,
+) -> Result<(String, Range<u64>), Refusal> {
+    let zone = settings::zone(time_zone)?;
+    let resolve = || {
+        let now = Timestamp::from_millisecond(now_ms.try_into().ok()?).ok()?;
+        let first: Date = match name {
+            "" => zone.to_datetime(now).date().first_of_month(),
+            name => format!("{name}-01").parse().ok()?,
+        };
+        let start_ms = |date: Date| {
+            let start = date.to_zoned(zone.clone()).ok()?;
+            u64::try_from(start.timestamp().as_millisecond()).ok()
+        };
+        let end_ms = start_ms(first.checked_add(1.month()).ok()?)?;
+        let wall_ms = start_ms(first)?..end_ms.min(now_ms + 1);
+        (!wall_ms.is_empty()).then(|| (first.strftime("%Y-%m").to_string(), wall_ms))
+    };
+    resolve()
+        .ok_or_else(|| field_invalid("month", "must be a month that has started, such as 2026-12"))
+}
+
+/// Builds a scorecard for each agent who handled a conversation or was reviewed.
+fn build(
+    (config, settings): (&RoutingConfig, &v1::CoachingSettings),
+    totals: Vec<AgentTotals>,
+    [quality, adherence]: [BTreeMap<String, f64>; 2],
+) -> Vec<v1::AgentScorecard> {
+    let reviewed = quality
+        .keys()
+        .map(|agent| (agent.clone(), AgentTotals::default()));
+    let handled = totals.into_iter().map(|it| (it.agent.clone(), it));
+    let agents: BTreeMap<String, AgentTotals> = reviewed.chain(handled).collect();
+    let card = |(agent, totals): (String, AgentTotals)| {
+        let percent = |share: Option<f64>| share.map(|share| 100.0 * share);
+        let values = [
+            totals.first_reply_s,
+            totals.handle_s,
+            percent(totals.resolution),
+            percent(totals.csat),
+            percent(quality.get(&agent).copied()),
+            percent(adherence.get(&agent).copied()),
+        ];
+        let profile = agent_profile(config, &agent);
+        v1::AgentScorecard {
+            display_name: display_name(profile, &agent),
+            site: profile.map(|it| it.site.to_string()).unwrap_or_default(),
+            team: profile.map(|it| it.team.clone()).unwrap_or_default(),
+            handled: totals.handled.try_into().unwrap_or(u32::MAX),
+            agent,
+            ..score::scorecard(settings, values)
+        }
+    };
+    agents.into_iter().map(card).collect()
+}
+
+async fn get(
+    service: &Service,
+    request: &v1::GetScorecardsRequest,
+    call: &ForwardCall,
+) -> Result<v1::GetScorecardsResponse, Refusal> {
+    let (caller, config, links) = (principal(call)?, service.config()?, &service.context.links);
+    let (settings, _) = service.settings().await?;
+    let (month, wall_ms) = month(&request.month, &settings.time_zone, service.now_ms())?;
+    let (history, quality) = (links.history.get()?, links.quality.get()?);
+    let schedules = links.schedules.get()?;
+    let (totals, reviews, adherence) = futures::try_join!(
+        history.agent_totals(wall_ms.clone()),
+        quality.agent_scores(wall_ms.clone()),
+        schedules.adherence(wall_ms),
+    )?;
+    let shares = [reviews.rows, adherence].map(BTreeMap::from_iter);
+    let mut scorecards = build((&config, &settings), totals.rows, shares);
+    let board = score::rank(&settings, &mut scorecards);
+    scorecards.retain(|card| may_see(&config, caller, &card.agent));
+    let csv = request.csv.then(|| score::to_csv(&month, &scorecards));
+    let csv = csv
+        .transpose()
+        .map_err(|error| internal(error.to_string()))?;
+    let missing = totals
+        .missing_sites
+        .into_iter()
+        .chain(reviews.missing_sites);
+    Ok(v1::GetScorecardsResponse {
+        month,
+        scorecards,
+        board,
+        settings: Some(settings),
+        missing_sites: BTreeSet::from_iter(missing).into_iter().collect(),
+        has_sample: totals.has_sample || reviews.has_sample,
+        csv: csv.unwrap_or_default(),
+    })
+}

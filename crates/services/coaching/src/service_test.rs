@@ -1,0 +1,306 @@
+//! Tests of `CoachingService`, with fake history, reviews and schedules.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use platform::memory::ManualClock;
+use proto_api::rpc::{Rpc, decode_response};
+use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
+use proto_internal::raft::v1::ForwardCall;
+use requests::methods::{Dispatch, MethodTable};
+use service_kit::agent_plans::AgentDevelopment;
+use service_kit::testing::{self, FixedCluster, FixedStaff};
+use service_kit::{
+    AgentTotals, HandledConversation, History, HistoryRows, Quality, QueueDemand, RegionWaits,
+    Registry, Schedules, ServiceContext, StatusPeriod, TrainingTask,
+};
+
+use crate::DAY_MS;
+use crate::v1::{self, TrainingState};
+
+const LI: &str = "li-wei";
+const ANNA: &str = "anna-becker";
+const STAFF: FixedStaff = FixedStaff(&[
+    ("root", Role::Admin),
+    ("sue", Role::Supervisor),
+    (LI, Role::Agent),
+    (ANNA, Role::Agent),
+]);
+
+type Rows<T> = Result<HistoryRows<T>, Refusal>;
+
+struct World;
+
+#[async_trait::async_trait]
+impl History for World {
+    async fn demand(&self, _: &str, _: Range<u64>) -> Rows<QueueDemand> {
+        unreachable!()
+    }
+
+    async fn waits(&self, _: Range<u64>) -> Rows<RegionWaits> {
+        unreachable!()
+    }
+
+    async fn handled(&self, _: Range<u64>) -> Rows<HandledConversation> {
+        unreachable!()
+    }
+
+    async fn agent_totals(&self, _: Range<u64>) -> Rows<AgentTotals> {
+        let row = |(agent, csat): (&str, f64)| AgentTotals {
+            agent: agent.to_owned(),
+            handled: 30,
+            csat: Some(csat),
+            ..AgentTotals::default()
+        };
+        Ok(HistoryRows {
+            rows: [(LI, 0.85), (ANNA, 0.68)].map(row).into(),
+            missing_sites: vec!["iad".to_owned()],
+            has_sample: false,
+        })
+    }
+
+    async fn statuses(&self, _: Option<&str>, _: Range<u64>) -> Rows<StatusPeriod> {
+        unreachable!()
+    }
+}
+
+#[async_trait::async_trait]
+impl Quality for World {
+    async fn agent_scores(&self, _: Range<u64>) -> Rows<(String, f64)> {
+        Ok(HistoryRows {
+            rows: vec![(ANNA.to_owned(), 0.85)],
+            ..HistoryRows::default()
+        })
+    }
+}
+
+#[async_trait::async_trait]
+impl Schedules for World {
+    async fn adherence(&self, _: Range<u64>) -> Result<Vec<(String, f64)>, Refusal> {
+        Ok(vec![(LI.to_owned(), 0.9)])
+    }
+}
+
+struct Fixture {
+    context: ServiceContext,
+    clock: ManualClock,
+    methods: MethodTable,
+    _world: Arc<World>,
+}
+
+fn supervisor_of(site: &str) -> Principal {
+    Principal {
+        sites: vec![site.to_owned()],
+        ..STAFF.principal("sue")
+    }
+}
+
+impl Fixture {
+    fn start() -> Self {
+        let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+        clock.advance_ms(DAY_MS);
+        env.clock = Arc::new(clock.clone());
+        let (mut context, _) = testing::context(env, config::Config::default());
+        let routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+        context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
+        let (world, mut registry) = (Arc::new(World), Registry::default());
+        context.links.history.set(&(world.clone() as _));
+        context.links.quality.set(&(world.clone() as _));
+        context.links.schedules.set(&(world.clone() as _));
+        crate::register(&context, &mut registry);
+        Self {
+            context,
+            clock,
+            methods: registry.methods,
+            _world: world,
+        }
+    }
+
+    async fn call_as<R: Rpc>(
+        &self,
+        caller: Principal,
+        mut request: R,
+    ) -> Result<R::Response, ErrorReason> {
+        if let Some(id) = request.request_id_mut() {
+            *id = self.context.env.random.uuid();
+        }
+        let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
+            panic!("services run on the edge");
+        };
+        let call = ForwardCall {
+            principal: Some(Box::new(caller)),
+            ..ForwardCall::new(&request)
+        };
+        decode_response(handlers.call(&call).await).map_err(|refused| refused.reason())
+    }
+
+    async fn call<R: Rpc>(&self, user: &str, request: R) -> Result<R::Response, ErrorReason> {
+        self.call_as(STAFF.principal(user), request).await
+    }
+
+    fn record(&self, agent: &str) -> Option<AgentDevelopment> {
+        let stored = self.context.store.local_control().get(agent).unwrap();
+        stored.map(|stored| stored.value)
+    }
+
+    async fn complete(&self, user: &str, id: &str) -> Result<TrainingState, ErrorReason> {
+        let request = v1::CompleteTrainingRequest {
+            training_id: id.to_owned(),
+            ..Default::default()
+        };
+        Ok(self.call(user, request).await?.assignment.unwrap().state())
+    }
+}
+
+fn training(skill: &str, level: u32) -> v1::AssignTrainingRequest {
+    let skill = skill.to_owned();
+    v1::AssignTrainingRequest {
+        agent: LI.to_owned(),
+        title: "Refunds".to_owned(),
+        minutes: 60,
+        raises: Some(v1::TrainedSkill { skill, level }),
+        ..Default::default()
+    }
+}
+
+#[tokio::test]
+async fn agent_sees_the_board_but_only_their_own_figures() {
+    let fixture = Fixture::start();
+    let request = || v1::GetScorecardsRequest {
+        csv: true,
+        ..Default::default()
+    };
+    let seen = fixture.call(ANNA, request()).await.unwrap();
+    let cards = Vec::from_iter(
+        seen.scorecards
+            .iter()
+            .map(|it| (&*it.agent, it.rank, it.score)),
+    );
+    assert_eq!(cards, [(ANNA, 2, Some(90.0))]);
+    assert_eq!(
+        Vec::from_iter(seen.board.iter().map(|it| &it.agent)),
+        [LI, ANNA]
+    );
+    assert!(!seen.csv.contains(LI));
+    assert_eq!(seen.missing_sites, ["iad"]);
+    let seen = fixture
+        .call_as(supervisor_of("sha"), request())
+        .await
+        .unwrap();
+    assert_eq!(
+        Vec::from_iter(seen.scorecards.iter().map(|it| &it.agent)),
+        [LI]
+    );
+    let plans = fixture.call(ANNA, v1::ListDevelopmentPlansRequest {}).await;
+    assert_eq!(plans.unwrap().plans.len(), 1);
+}
+
+#[tokio::test]
+async fn weights_change_the_score_and_are_validated() {
+    let fixture = Fixture::start();
+    let set = |weight, target, revision| {
+        let mut settings = crate::settings::defaults();
+        settings.quality = Some(v1::ScorecardGoal { weight, target });
+        let request = v1::SetCoachingSettingsRequest {
+            settings: Some(settings),
+            revision,
+            ..Default::default()
+        };
+        fixture.call("root", request)
+    };
+    for (weight, target) in [(101, 85.0), (5, 0.0), (5, 101.0), (5, f64::NAN)] {
+        assert_eq!(set(weight, target, 0).await, Err(ErrorReason::FieldInvalid));
+    }
+    set(0, 85.0, 0).await.unwrap();
+    assert_eq!(set(1, 85.0, 0).await, Err(ErrorReason::Conflict));
+    let seen = fixture
+        .call(ANNA, v1::GetScorecardsRequest::default())
+        .await;
+    assert_eq!(seen.unwrap().scorecards[0].score, Some(80.0));
+}
+
+#[tokio::test]
+async fn skill_is_raised_only_when_a_supervisor_confirms() {
+    let fixture = Fixture::start();
+    let assigned = fixture.call("sue", training("account", 3)).await.unwrap();
+    let id = assigned.assignment.unwrap().training_id;
+    assert_eq!(
+        fixture.complete(ANNA, &id).await,
+        Err(ErrorReason::NotFound)
+    );
+    assert_eq!(
+        fixture.complete(LI, &id).await,
+        Ok(TrainingState::AwaitingConfirmation)
+    );
+    assert_eq!(fixture.record(LI), None);
+    assert_eq!(
+        fixture.complete("sue", &id).await,
+        Ok(TrainingState::Completed)
+    );
+    assert_eq!(fixture.record(LI).unwrap().skills[0].level, 3);
+    assert_eq!(
+        fixture.complete("sue", &id).await,
+        Err(ErrorReason::NotAllowed)
+    );
+    let withdraw = v1::UpdateDevelopmentPlanRequest {
+        agent: LI.to_owned(),
+        withdraw_skills: vec!["account".to_owned()],
+        ..Default::default()
+    };
+    fixture.call("sue", withdraw).await.unwrap();
+    assert_eq!(fixture.record(LI), None);
+}
+
+#[tokio::test]
+async fn invalid_or_foreign_training_is_refused() {
+    let fixture = Fixture::start();
+    for wrong in [training("juggling", 3), training("account", 6)] {
+        assert_eq!(
+            fixture.call("sue", wrong).await,
+            Err(ErrorReason::FieldInvalid)
+        );
+    }
+    let foreign = fixture.call_as(supervisor_of("fra"), training("account", 3));
+    assert_eq!(foreign.await, Err(ErrorReason::PermissionDenied));
+}
+
+#[tokio::test]
+async fn training_from_a_review_is_assigned_once() {
+    let fixture = Fixture::start();
+    let link = fixture.context.links.coaching.get().unwrap();
+    let task = TrainingTask {
+        id: "review-1".to_owned(),
+        agent: LI.to_owned(),
+        title: "Greet by name".to_owned(),
+        minutes: 30,
+        ..TrainingTask::default()
+    };
+    link.assign(&task).await.unwrap();
+    assert_eq!(link.open_training().unwrap(), std::slice::from_ref(&task));
+    assert_eq!(
+        fixture.complete(LI, &task.id).await,
+        Ok(TrainingState::Completed)
+    );
+    assert_eq!(link.assign(&task).await.unwrap(), task.id);
+    assert_eq!(link.open_training().unwrap(), []);
+}
+
+#[tokio::test]
+async fn cap_ends_with_onboarding_and_the_daily_limit_stays() {
+    let fixture = Fixture::start();
+    let link = fixture.context.links.coaching.get().unwrap();
+    let update = v1::UpdateDevelopmentPlanRequest {
+        agent: LI.to_owned(),
+        concurrent_max: Some(1),
+        onboarding_days: Some(14),
+        daily_max: Some(40),
+        ..Default::default()
+    };
+    fixture.call("sue", update).await.unwrap();
+    assert!(link.is_new_agent(LI) && !link.is_new_agent(ANNA));
+    fixture.clock.advance_ms(14 * DAY_MS);
+    assert!(!link.is_new_agent(LI));
+    let listed = fixture.call(LI, v1::ListDevelopmentPlansRequest {}).await;
+    let plan = listed.unwrap().plans.remove(0);
+    assert_eq!((plan.concurrent_max, plan.daily_max), (0, 40));
+}

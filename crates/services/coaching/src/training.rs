@@ -1,0 +1,314 @@
+//! Training assignments, and what other services may ask of this one.
+//!
+//! Invariant: a skill is raised in the transaction that completes its training, and never by the
+//! agent who earns it.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use proto_api::v1::{ErrorReason, Principal, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{exhausted, field_invalid, not_found, refusal};
+use requests::methods::Handlers;
+use requests::validate;
+use service_kit::agent_plans::AgentDevelopment;
+use service_kit::{
+    CONTROL_GROUP, Coaching, Entity, Event, Stored, TrainingTask, Transaction, principal,
+};
+
+use crate::v1::{self, TrainingAssignment, TrainingState};
+use crate::{DAY_MS, Service, may_see, plans, require_agent, require_supervisor};
+
+const RETENTION_MS: u64 = 400 * DAY_MS;
+const ASSIGNMENTS_MAX: usize = 20_000;
+const LISTED_MAX: usize = 1_000;
+const ID_BYTES_MAX: usize = 64;
+const TITLE_BYTES_MAX: usize = 300;
+
+impl Entity for TrainingAssignment {
+    const KIND: &'static str = "training";
+
+    fn id(&self) -> String {
+        self.training_id.clone()
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        self.changed_wall_ms + RETENTION_MS
+    }
+}
+
+impl TrainingAssignment {
+    fn is_finished(&self) -> bool {
+        matches!(
+            self.state(),
+            TrainingState::Completed | TrainingState::Canceled
+        )
+    }
+
+    fn event(&self, kind: &str, principal: String) -> Event {
+        let mut data = vec![("agent".to_owned(), self.agent.clone())];
+        if let Some(raises) = &self.raises {
+            data.push(("skill".to_owned(), raises.skill.clone()));
+            data.push(("level".to_owned(), raises.level.to_string()));
+        }
+        Event {
+            kind: kind.to_owned(),
+            subject: self.training_id.clone(),
+            principal,
+            data,
+        }
+    }
+}
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
+    handlers.add::<v1::ListTrainingRequest>(|service, request, call| {
+        Box::pin(list(service, request, call))
+    });
+    handlers.add::<v1::AssignTrainingRequest>(|service, request, call| {
+        Box::pin(assign(service, request, call))
+    });
+    handlers.add::<v1::CompleteTrainingRequest>(|service, request, call| {
+        Box::pin(complete(service, request, call))
+    });
+    handlers.add::<v1::CancelTrainingRequest>(|service, request, call| {
+        Box::pin(cancel(service, request, call))
+    });
+}
+
+impl Service {
+    /// Validates a new assignment, and returns the transaction that creates it.
+    fn create(
+        &self,
+        task: TrainingTask,
+        raises: Option<v1::TrainedSkill>,
+        principal: String,
+    ) -> Result<(Transaction, TrainingAssignment), Refusal> {
+        let config = self.config()?;
+        require_agent(&config, &task.agent)?;
+        validate::max_bytes("title", &task.title, TITLE_BYTES_MAX)?;
+        if task.title.trim().is_empty() || task.title.contains(char::is_control) {
+            return Err(field_invalid("title", "must be one line of text"));
+        }
+        if !(5..=480).contains(&task.minutes) {
+            return Err(field_invalid("minutes", "must be from 5 to 480"));
+        }
+        if task.due_wall_ms > self.now_ms() + RETENTION_MS {
+            return Err(field_invalid("due_wall_ms", "must be within 400 days"));
+        }
+        if let Some(raises) = &raises {
+            if !config
+                .skills
+                .keys()
+                .any(|skill| skill.as_str() == raises.skill)
+            {
+                return Err(field_invalid(
+                    "raises.skill",
+                    "must be a skill in the routing configuration",
+                ));
+            }
+            if !(1..=5).contains(&raises.level) {
+                return Err(field_invalid("raises.level", "must be from 1 to 5"));
+            }
+        }
+        let usage = self
+            .context
+            .store
+            .local_control()
+            .0
+            .usage_of(TrainingAssignment::KIND);
+        if usage.records >= ASSIGNMENTS_MAX as u64 {
+            return Err(exhausted("training assignments", ASSIGNMENTS_MAX));
+        }
+        let assignment = TrainingAssignment {
+            training_id: task.id,
+            agent: task.agent,
+            title: task.title,
+            minutes: task.minutes,
+            due_wall_ms: task.due_wall_ms,
+            raises,
+            conversation_id: task.conversation_id,
+            state: TrainingState::Open.into(),
+            changed_by: task.assigned_by.clone(),
+            assigned_by: task.assigned_by,
+            changed_wall_ms: self.now_ms(),
+        };
+        let mut writes = Transaction::default();
+        writes
+            .create(&assignment)
+            .event(assignment.event("training.assigned", principal));
+        Ok((writes, assignment))
+    }
+
+    /// Reads an unfinished assignment that the caller may see.
+    async fn unfinished(
+        &self,
+        caller: &Principal,
+        id: &str,
+    ) -> Result<Stored<TrainingAssignment>, Refusal> {
+        validate::max_bytes("training_id", id, ID_BYTES_MAX)?;
+        let config = self.config()?;
+        let read = (self
+            .context
+            .store
+            .get::<TrainingAssignment>(CONTROL_GROUP, id))
+        .await?;
+        let read = read.filter(|read| may_see(&config, caller, &read.value.agent));
+        let read = read.ok_or_else(|| not_found(TrainingAssignment::KIND, id))?;
+        if read.value.is_finished() {
+            let message = format!("the training {id} is already completed or canceled");
+            return Err(refusal(ErrorReason::NotAllowed, message));
+        }
+        Ok(read)
+    }
+
+    /// Returns the transaction that moves an assignment to a state, and the changed assignment.
+    fn advance(
+        &self,
+        read: &Stored<TrainingAssignment>,
+        caller: &Principal,
+        state: TrainingState,
+    ) -> (Transaction, TrainingAssignment) {
+        let changed = TrainingAssignment {
+            state: state.into(),
+            changed_by: caller.name.clone(),
+            changed_wall_ms: self.now_ms(),
+            ..read.value.clone()
+        };
+        let mut writes = Transaction::default();
+        writes.update(read, &changed);
+        (writes, changed)
+    }
+}
+
+async fn list(
+    service: &Service,
+    request: &v1::ListTrainingRequest,
+    call: &ForwardCall,
+) -> Result<v1::ListTrainingResponse, Refusal> {
+    validate::name_or_empty("agent", &request.agent)?;
+    let (caller, config) = (principal(call)?, service.config()?);
+    let mut assignments = service.read_all::<TrainingAssignment>().await?;
+    assignments.retain(|it| request.agent.is_empty() || it.agent == request.agent);
+    assignments.retain(|it| may_see(&config, caller, &it.agent));
+    assignments.sort_by_key(|it| (it.is_finished(), Reverse(it.changed_wall_ms)));
+    let truncated = assignments.len() > LISTED_MAX;
+    assignments.truncate(LISTED_MAX);
+    Ok(v1::ListTrainingResponse {
+        assignments,
+        truncated,
+    })
+}
+
+async fn assign(
+    service: &Service,
+    request: &v1::AssignTrainingRequest,
+    call: &ForwardCall,
+) -> Result<v1::AssignTrainingResponse, Refusal> {
+    let (caller, context) = (principal(call)?, &service.context);
+    validate::name("agent", &request.agent)?;
+    require_supervisor(&*service.config()?, caller, &request.agent)?;
+    let rule = || async {
+        let task = TrainingTask {
+            id: format!("tr-{:08x}", context.env.random.next_u64() >> 32),
+            agent: request.agent.clone(),
+            title: request.title.clone(),
+            conversation_id: String::new(),
+            minutes: request.minutes,
+            due_wall_ms: request.due_wall_ms,
+            assigned_by: caller.name.clone(),
+        };
+        let (writes, assignment) = service.create(task, request.raises.clone(), caller.label())?;
+        let assignment = Some(assignment);
+        Ok((writes, v1::AssignTrainingResponse { assignment }))
+    };
+    context
+        .store
+        .write(call, (CONTROL_GROUP, &request.request_id), rule)
+        .await
+}
+
+async fn complete(
+    service: &Service,
+    request: &v1::CompleteTrainingRequest,
+    call: &ForwardCall,
+) -> Result<v1::CompleteTrainingResponse, Refusal> {
+    let (caller, store) = (principal(call)?, &service.context.store);
+    let rule = || async {
+        let read = service.unfinished(caller, &request.training_id).await?;
+        let TrainingAssignment { agent, raises, .. } = &read.value;
+        let state = match raises.is_some() && caller.agent == *agent {
+            true => TrainingState::AwaitingConfirmation,
+            false => TrainingState::Completed,
+        };
+        let (mut writes, assignment) = service.advance(&read, caller, state);
+        if state == TrainingState::Completed {
+            writes.event(assignment.event("training.completed", caller.label()));
+            if let Some(raises) = raises {
+                let raise = |plan: &mut AgentDevelopment| plans::raise(plan, raises);
+                service.change_plan(agent, &mut writes, raise).await?;
+            }
+        }
+        let assignment = Some(assignment);
+        Ok((writes, v1::CompleteTrainingResponse { assignment }))
+    };
+    store
+        .write(call, (CONTROL_GROUP, &request.request_id), rule)
+        .await
+}
+
+async fn cancel(
+    service: &Service,
+    request: &v1::CancelTrainingRequest,
+    call: &ForwardCall,
+) -> Result<v1::CancelTrainingResponse, Refusal> {
+    let (caller, store) = (principal(call)?, &service.context.store);
+    let rule = || async {
+        let read = service.unfinished(caller, &request.training_id).await?;
+        require_supervisor(&*service.config()?, caller, &read.value.agent)?;
+        let (writes, _) = service.advance(&read, caller, TrainingState::Canceled);
+        Ok((writes, v1::CancelTrainingResponse {}))
+    };
+    store
+        .write(call, (CONTROL_GROUP, &request.request_id), rule)
+        .await
+}
+
+#[async_trait::async_trait]
+impl Coaching for Service {
+    async fn assign(&self, task: &TrainingTask) -> Result<String, Refusal> {
+        validate::max_bytes("training_id", &task.id, ID_BYTES_MAX)?;
+        let (writes, assignment) = self.create(task.clone(), None, "system".to_owned())?;
+        // The precondition fails if an earlier call has created the assignment.
+        self.context.store.commit(CONTROL_GROUP, writes).await?;
+        Ok(assignment.training_id)
+    }
+
+    fn open_training(&self) -> Result<Vec<TrainingTask>, Refusal> {
+        let all = self
+            .context
+            .store
+            .local_control()
+            .all::<TrainingAssignment>()?;
+        let all = all.into_iter().map(|stored| stored.value);
+        let open = all.filter(|it| it.state() == TrainingState::Open);
+        let task = |it: TrainingAssignment| TrainingTask {
+            id: it.training_id,
+            agent: it.agent,
+            title: it.title,
+            conversation_id: it.conversation_id,
+            minutes: it.minutes,
+            due_wall_ms: it.due_wall_ms,
+            assigned_by: it.assigned_by,
+        };
+        Ok(open.map(task).collect())
+    }
+
+    fn is_new_agent(&self, agent: &str) -> bool {
+        let plan = self
+            .context
+            .store
+            .local_control()
+            .get::<AgentDevelopment>(agent);
+        matches!(plan, Ok(Some(plan)) if plan.value.concurrent_until_wall_ms > self.now_ms())
+    }
+}

@@ -1,0 +1,48 @@
+//! Forecasts of volume and handle time, and the staffing that they require.
+//!
+//! | Module | Contents |
+//! | --- | --- |
+//! | `series`, `import` | History by local day and half hour, and its CSV formats. |
+//! | `model` | The statistical model. |
+//! | `backtest` | Past accuracy, and the prediction intervals that follow from it. |
+//! | `outlook` | One queue's forecast with campaigns, overrides, the re-forecast and staffing. |
+//! | `settings` | Validation, and the staffing defaults. |
+//! | `service` | The RPCs and the `Forecasts` link. Only this module performs I/O. |
+//!
+//! Forecasts are not stored. Every node computes them from the history and the settings.
+
+mod backtest;
+mod import;
+#[cfg(test)]
+mod import_test;
+mod model;
+#[cfg(test)]
+mod model_test;
+mod outlook;
+mod series;
+mod service;
+#[cfg(test)]
+mod service_test;
+mod settings;
+
+pub use backtest::evaluate;
+pub use outlook::DEFAULT_HANDLE_S;
+pub use service::register;
+pub use settings::staffing_model;
+
+/// The service's public API.
+#[allow(missing_docs, clippy::all, reason = "generated code")]
+pub mod v1 {
+    include!(concat!(env!("OUT_DIR"), "/antiphon.forecasting.v1.rs"));
+}
+
+#[allow(clippy::all, reason = "generated code")]
+mod store {
+    pub mod v1 {
+        include!(concat!(
+            env!("OUT_DIR"),
+            "/antiphon.forecasting.store.v1.rs"
+        ));
+    }
+}
+use store::v1 as stored;

@@ -1,0 +1,428 @@
+//! The RPCs and the `Forecasts` link, which gather a queue's inputs and run the model on them.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use futures::{StreamExt as _, TryStreamExt as _};
+use jiff::tz::TimeZone;
+use parking_lot::Mutex;
+use proto_api::v1::{ErrorReason, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{
+    RefusalExt as _, field_invalid, no_routing_config, permission_denied, refusal,
+};
+use requests::methods::Handlers;
+use service_kit::{
+    CONTROL_GROUP, Entity, Event, Forecasts, HistoryRows, IntervalNeed, QueueDemand, QueueNeed,
+    RegionFacts, RegionWaits, Registry, ServiceContext, Transaction, principal,
+};
+use tokio::sync::Semaphore;
+use types::ids::QueueId;
+use types::routing_config::{RoutingConfig, ServiceLevel};
+
+use crate::import;
+use crate::outlook::Outlook;
+use crate::series::{self, DAY_MS, SLOT_MS, Series};
+use crate::settings::{self, PATIENCE_S_MAX, WITHIN_S_MAX};
+use crate::stored::{ImportedHistory, QueueSettings};
+use crate::v1::{self, ForecastSettings, StaffingSettings};
+
+const RANGE_DAYS_MAX: u32 = 35;
+const HISTORY_DAYS: u64 = 399;
+/// How long history is reused. Settings and imports apply immediately.
+const CACHE_MS: u64 = 60_000;
+/// The most forecasts that a node computes at once.
+const JOBS_MAX: usize = 2;
+
+impl Entity for QueueSettings {
+    const KIND: &'static str = "forecast_settings";
+
+    fn id(&self) -> String {
+        self.queue.clone()
+    }
+}
+
+impl Entity for ImportedHistory {
+    const KIND: &'static str = "forecast_history";
+
+    fn id(&self) -> String {
+        self.queue.clone()
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        self.expires_wall_ms
+    }
+}
+
+/// Rows of history, and when they were read.
+type Reading<T> = (Arc<HistoryRows<T>>, u64);
+
+/// Recent readings, by queue.
+#[derive(Default)]
+struct Cache<T>(Mutex<BTreeMap<String, Reading<T>>>);
+
+impl<T> Cache<T> {
+    /// Returns a recent reading, or awaits `read`. An empty or partial result is not kept.
+    async fn get(
+        &self,
+        key: &str,
+        now_ms: u64,
+        read: impl Future<Output = Result<HistoryRows<T>, Refusal>>,
+    ) -> Result<Reading<T>, Refusal> {
+        (self.0.lock()).retain(|_, it| now_ms.abs_diff(it.1) < CACHE_MS);
+        if let Some(found) = self.0.lock().get(key) {
+            return Ok(found.clone());
+        }
+        let found = (Arc::new(read.await?), now_ms);
+        if !found.0.rows.is_empty() && found.0.missing_sites.is_empty() {
+            self.0.lock().insert(key.to_owned(), found.clone());
+        }
+        Ok(found)
+    }
+}
+
+/// The service's state on one node.
+struct Forecaster {
+    context: ServiceContext,
+    demand: Cache<QueueDemand>,
+    waits: Cache<RegionWaits>,
+    jobs: Semaphore,
+}
+
+/// What is known about a queue, apart from its recorded history.
+struct Profile {
+    zone: TimeZone,
+    regions: Vec<RegionFacts>,
+    service_level: ServiceLevel,
+    settings: ForecastSettings,
+    imported: ImportedHistory,
+}
+
+/// Adds the service to a node.
+pub fn register(context: &ServiceContext, registry: &mut Registry) {
+    let service = Arc::new(Forecaster {
+        context: context.clone(),
+        demand: Cache::default(),
+        waits: Cache::default(),
+        jobs: Semaphore::new(JOBS_MAX),
+    });
+    context.links.forecasts.set(&(service.clone() as _));
+    registry.methods.add_schema(&v1::SCHEMA);
+    (registry.methods).add_local(Handlers::new(&[declare]), service);
+}
+
+fn declare(handlers: &mut Handlers<Arc<Forecaster>>) {
+    handlers.add::<v1::GetForecastRequest>(|it, request, call| Box::pin(it.get(request, call)));
+    handlers.add::<v1::GetForecastSettingsRequest>(|it, request, call| {
+        Box::pin(it.get_settings(request, call))
+    });
+    handlers.add::<v1::SetForecastSettingsRequest>(|it, request, call| {
+        Box::pin(it.set_settings(request, call))
+    });
+    handlers.add::<v1::ImportForecastHistoryRequest>(|it, request, call| {
+        Box::pin(it.import(request, call))
+    });
+}
+
+/// Returns a queue's customer regions, largest first: those with at least a tenth of its recent
+/// conversations, or else those of the accounts that fall back to it.
+fn regions_of(queue: &str, waits: &[RegionWaits], config: &RoutingConfig) -> Vec<String> {
+    let own = waits
+        .iter()
+        .filter(|it| it.queue == queue && it.offered > 0);
+    let mut own: Vec<_> = own.collect();
+    let all: u64 = own.iter().map(|it| it.offered).sum();
+    own.retain(|it| it.offered * 10 >= all);
+    own.sort_by_key(|it| (Reverse(it.offered), &it.region));
+    let accounts = config.channel_accounts.values();
+    let accounts = accounts.filter(|it| it.queue.as_str() == queue);
+    match own.is_empty() {
+        true => accounts.map(|it| it.site.as_str().to_owned()).collect(),
+        false => own.iter().map(|it| it.region.clone()).collect(),
+    }
+}
+
+impl Profile {
+    /// Returns the staffing assumptions, with those that follow from the queue and its regions.
+    fn staffing(&self) -> StaffingSettings {
+        let given = self.settings.staffing.unwrap_or_default();
+        let target_percent = f64::from(self.service_level.target_permille) / 10.0;
+        let targets = self.regions.iter().filter_map(|it| it.answer_within_s);
+        let within_s = targets.fold(self.service_level.threshold_ms as f64 / 1e3, f64::min);
+        let patience: Vec<f64> = self.regions.iter().filter_map(|it| it.patience_s).collect();
+        let patience_s = series::total(&patience) / patience.len() as f64;
+        let patience_s = (patience_s > 0.0).then(|| patience_s.clamp(1.0, PATIENCE_S_MAX));
+        StaffingSettings {
+            target_percent: (given.target_percent).or(Some(target_percent.clamp(1.0, 99.9))),
+            within_s: given.within_s.or(Some(within_s.clamp(0.0, WITHIN_S_MAX))),
+            patience_s: given.patience_s.or(patience_s),
+            ..given
+        }
+    }
+
+    fn outlook(self, (demand, now_ms): Reading<QueueDemand>) -> Result<Outlook, Refusal> {
+        let mut series = Series::new();
+        for it in &demand.rows {
+            let time = series::local_time(&self.zone, it.start_wall_ms);
+            let values = [
+                it.offered.into(),
+                it.answered.into(),
+                it.handle_ms as f64 / 1e3,
+            ];
+            series::record(&mut series, &self.zone, time, values);
+        }
+        series.extend(import::unpack(&self.imported.days));
+        let (today, _) = series::position(series::local_time(&self.zone, now_ms));
+        series::fill_short_gaps(&mut series, today);
+        Ok(Outlook {
+            staffing: settings::staffing_model(&self.staffing())?,
+            zone: self.zone,
+            series,
+            imported_days: self.imported.days.len() as u32,
+            now_ms,
+            holidays: self
+                .regions
+                .into_iter()
+                .flat_map(|it| it.holidays)
+                .collect(),
+            settings: self.settings,
+            missing_sites: demand.missing_sites.clone(),
+            has_sample: demand.has_sample,
+        })
+    }
+}
+
+fn changed(queue: &str, what: &str) -> Event {
+    Event {
+        kind: "forecast.updated".to_owned(),
+        subject: queue.to_owned(),
+        data: vec![("change".to_owned(), what.to_owned())],
+        ..Event::default()
+    }
+}
+
+impl Forecaster {
+    fn config(&self) -> Result<Arc<RoutingConfig>, Refusal> {
+        (self.context.cluster.routing_config()).ok_or_else(no_routing_config)
+    }
+
+    fn service_level(&self, queue: &str) -> Result<ServiceLevel, Refusal> {
+        let (config, id) = (self.config()?, QueueId::new(queue).ok());
+        let found = id.and_then(|id| config.queues.get(&id));
+        found.map(|it| it.service_level.clone()).ok_or_else(|| {
+            let message = format!("the queue {queue} does not exist");
+            refusal(ErrorReason::QueueNotFound, message).with("queue", queue)
+        })
+    }
+
+    fn authorize(&self, queue: &str, call: &ForwardCall) -> Result<(), Refusal> {
+        requests::validate::name("queue", queue)?;
+        let allowed = &principal(call)?.queues;
+        if !allowed.is_empty() && !allowed.iter().any(|it| it == queue) {
+            return Err(permission_denied(format!(
+                "you do not supervise the queue {queue}"
+            )));
+        }
+        self.service_level(queue).map(drop)
+    }
+
+    async fn compute<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
+        let _permit = self.jobs.acquire().await;
+        self.context.env.compute.run(job).await
+    }
+
+    async fn profile(&self, queue: &str) -> Result<Profile, Refusal> {
+        let (links, config) = (&self.context.links, self.config()?);
+        let (history, now_ms) = (links.history.get()?, self.context.env.clock.now_ms());
+        let waits = history.waits(now_ms.saturating_sub(28 * DAY_MS)..now_ms);
+        let (waits, _) = self.waits.get("", now_ms, waits).await?;
+        let names = regions_of(queue, &waits.rows, &config);
+        let mut regions = links.regions.get()?.list()?;
+        regions.retain(|it| names.contains(&it.region));
+        let records = self.context.store.local_control();
+        let settings = records.get::<QueueSettings>(queue)?;
+        let settings = settings
+            .and_then(|it| it.value.settings)
+            .unwrap_or_default();
+        let imported = records.get::<ImportedHistory>(queue)?;
+        let imported = imported.map(|it| it.value).unwrap_or_default();
+        let is_largest = |name: &str| names.first().is_some_and(|largest| largest == name);
+        let region = regions.iter().find(|it| is_largest(&it.region));
+        let site = config.sites.iter().find(|it| is_largest(it.0.as_str()));
+        let zones = [&settings.time_zone, &imported.time_zone].into_iter();
+        let zone = (zones.chain(region.map(|it| &it.time_zone)))
+            .chain(site.map(|it| &it.1.time_zone))
+            .find_map(|name| TimeZone::get(name).ok());
+        Ok(Profile {
+            zone: zone.unwrap_or(TimeZone::UTC),
+            regions,
+            service_level: self.service_level(queue)?,
+            settings,
+            imported,
+        })
+    }
+
+    /// Gathers a queue's inputs, and runs `job` on them on the compute pool.
+    async fn with_outlook<T: Send + 'static>(
+        &self,
+        queue: &str,
+        job: impl FnOnce(Outlook) -> T + Send + 'static,
+    ) -> Result<T, Refusal> {
+        let profile = self.profile(queue).await?;
+        let history = self.context.links.history.get()?;
+        let now_ms = self.context.env.clock.now_ms();
+        let end_ms = (now_ms + 1).next_multiple_of(SLOT_MS);
+        let demand = history.demand(queue, end_ms.saturating_sub(HISTORY_DAYS * DAY_MS)..end_ms);
+        let demand = self.demand.get(queue, now_ms, demand).await?;
+        self.compute(move || profile.outlook(demand).map(job)).await
+    }
+
+    async fn get(
+        &self,
+        request: &v1::GetForecastRequest,
+        call: &ForwardCall,
+    ) -> Result<v1::GetForecastResponse, Refusal> {
+        self.authorize(&request.queue, call)?;
+        let first = Some(&request.start_date).filter(|date| !date.is_empty());
+        let first = (first.map(|date| settings::day("start_date", date))).transpose()?;
+        let days = match request.days {
+            0 => 7,
+            days @ 1..=RANGE_DAYS_MAX => days as i32,
+            _ => {
+                return Err(field_invalid(
+                    "days",
+                    format!("must be at most {RANGE_DAYS_MAX}"),
+                ));
+            }
+        };
+        let report = move |outlook: Outlook| {
+            let first = first.unwrap_or(outlook.today());
+            outlook.report(first..first + days)
+        };
+        self.with_outlook(&request.queue, report).await
+    }
+
+    async fn get_settings(
+        &self,
+        request: &v1::GetForecastSettingsRequest,
+        call: &ForwardCall,
+    ) -> Result<v1::GetForecastSettingsResponse, Refusal> {
+        self.authorize(&request.queue, call)?;
+        let store = &self.context.store;
+        let read = (store.get::<QueueSettings>(CONTROL_GROUP, &request.queue)).await?;
+        Ok(v1::GetForecastSettingsResponse {
+            revision: read.as_ref().map_or(0, |it| it.revision),
+            settings: Some(read.and_then(|it| it.value.settings).unwrap_or_default()),
+        })
+    }
+
+    async fn set_settings(
+        &self,
+        request: &v1::SetForecastSettingsRequest,
+        call: &ForwardCall,
+    ) -> Result<v1::SetForecastSettingsResponse, Refusal> {
+        let (queue, store) = (&request.queue, &self.context.store);
+        self.authorize(queue, call)?;
+        let given = request.settings.as_ref();
+        settings::validate(given.ok_or_else(|| field_invalid("settings", "is required"))?)?;
+        let record = QueueSettings {
+            queue: queue.clone(),
+            settings: given.cloned(),
+        };
+        let rule = || async {
+            let read = store.get::<QueueSettings>(CONTROL_GROUP, queue).await?;
+            if read.as_ref().map_or(0, |it| it.revision) != request.revision {
+                let message = "the forecast settings have changed; read them and try again";
+                return Err(refusal(ErrorReason::Conflict, message));
+            }
+            let mut writes = Transaction::default();
+            writes.create_or_update(read.as_ref(), &record);
+            writes.event(changed(queue, "settings"));
+            Ok((writes, v1::SetForecastSettingsResponse {}))
+        };
+        (store.write(call, (CONTROL_GROUP, &request.request_id), rule)).await
+    }
+
+    async fn import(
+        &self,
+        request: &v1::ImportForecastHistoryRequest,
+        call: &ForwardCall,
+    ) -> Result<v1::ImportForecastHistoryResponse, Refusal> {
+        let (queue, store) = (&request.queue, &self.context.store);
+        self.authorize(queue, call)?;
+        let (csv, zone) = (request.csv.clone(), self.profile(queue).await?.zone);
+        let time_zone = zone.iana_name().unwrap_or("UTC").to_owned();
+        let file = match request.replace && csv.is_empty() {
+            true => Ok(import::Arrivals::default()),
+            false => self.compute(move || import::arrivals(&csv, &zone)).await,
+        };
+        let file = file.map_err(|it| field_invalid("csv", format!("is invalid: {it}")))?;
+        let rule = || async {
+            let read = store.get::<ImportedHistory>(CONTROL_GROUP, queue).await?;
+            let kept = read.as_ref().filter(|_| !request.replace);
+            let mut series = kept.map_or_else(Series::new, |it| import::unpack(&it.value.days));
+            series.extend(file.series.clone());
+            let record = ImportedHistory {
+                queue: queue.clone(),
+                time_zone: time_zone.clone(),
+                days: import::pack(&series),
+                expires_wall_ms: self.context.env.clock.now_ms() + import::DAYS_MAX as u64 * DAY_MS,
+            };
+            let mut writes = Transaction::default();
+            match series.is_empty() {
+                true => writes.delete::<ImportedHistory>(queue),
+                false => writes.create_or_update(read.as_ref(), &record),
+            };
+            writes.event(changed(queue, "history"));
+            let response = v1::ImportForecastHistoryResponse {
+                days: file.series.len() as u32,
+                duplicate_rows: file.duplicate_rows,
+                imported_days: record.days.len() as u32,
+            };
+            Ok((writes, response))
+        };
+        (store.write(call, (CONTROL_GROUP, &request.request_id), rule)).await
+    }
+
+    async fn need(&self, queue: String, wall_ms: Range<u64>) -> Result<QueueNeed, Refusal> {
+        let job = move |outlook: Outlook| (outlook.forecast(wall_ms), outlook.staffing);
+        let (forecast, model) = self.with_outlook(&queue, job).await?;
+        let need = |it: &v1::ForecastInterval| IntervalNeed {
+            start_wall_ms: it.start_wall_ms,
+            contacts: it.reforecast.unwrap_or(it.contacts),
+            handle_s: it.handle_s,
+            agents: it.agents,
+        };
+        Ok(QueueNeed {
+            queue,
+            intervals: forecast.intervals.iter().map(need).collect(),
+            model,
+            is_rough: forecast.rough || !forecast.missing_sites.is_empty(),
+            has_sample: forecast.has_sample,
+        })
+    }
+}
+
+#[async_trait::async_trait]
+impl Forecasts for Forecaster {
+    async fn requirements(&self, wall_ms: Range<u64>) -> Result<Vec<QueueNeed>, Refusal> {
+        // A range of local days is an hour longer if the clocks go back.
+        let limit_ms = u64::from(RANGE_DAYS_MAX) * DAY_MS + 2 * SLOT_MS;
+        if wall_ms.end.saturating_sub(wall_ms.start) > limit_ms {
+            let problem = format!("must be at most {RANGE_DAYS_MAX} days");
+            return Err(field_invalid("range", problem));
+        }
+        let (config, wall_ms) = (
+            self.config()?,
+            wall_ms.start / SLOT_MS * SLOT_MS..wall_ms.end,
+        );
+        let need = |queue: &QueueId| self.need(queue.as_str().to_owned(), wall_ms.clone());
+        let needs: Vec<_> = config.queues.keys().map(need).collect();
+        let needs = futures::stream::iter(needs).buffered(8);
+        let mut needs: Vec<QueueNeed> = needs.try_collect().await?;
+        needs.retain(|it| !it.intervals.is_empty());
+        Ok(needs)
+    }
+}

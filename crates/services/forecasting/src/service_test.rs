@@ -1,0 +1,323 @@
+//! Tests of `ForecastService` and the `Forecasts` link, with fake history and regions.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use platform::WallClock as _;
+use platform::memory::ManualClock;
+use proto_api::rpc::{Rpc, decode_response};
+use proto_api::v1::{ErrorReason, Refusal};
+use requests::methods::{Dispatch, MethodTable};
+use service_kit::testing::{self, FixedCluster};
+use service_kit::{
+    AgentTotals, HandledConversation, History, HistoryRows, QueueDemand, RegionFacts, RegionWaits,
+    Regions, Registry, ServiceContext, StatusPeriod,
+};
+
+use crate::series::{DAY_MS, SLOT_MS};
+use crate::v1::{self, ForecastSettings};
+
+const QUEUE: &str = "account-de";
+/// 2027-03-24 at 12:00 in Berlin, four days before the clocks go forward.
+const NOW_MS: u64 = 20_901 * DAY_MS + 22 * SLOT_MS;
+const TODAY_MS: u64 = NOW_MS - 24 * SLOT_MS;
+
+type Rows<T> = Result<HistoryRows<T>, Refusal>;
+
+#[derive(Default)]
+struct World(Mutex<HistoryRows<QueueDemand>>);
+
+#[async_trait::async_trait]
+impl History for World {
+    async fn demand(&self, queue: &str, _: Range<u64>) -> Rows<QueueDemand> {
+        let mut found = self.0.lock().clone();
+        found.rows.retain(|it| it.queue == queue);
+        Ok(found)
+    }
+
+    async fn waits(&self, _: Range<u64>) -> Rows<RegionWaits> {
+        Ok(HistoryRows::default())
+    }
+
+    async fn handled(&self, _: Range<u64>) -> Rows<HandledConversation> {
+        Ok(HistoryRows::default())
+    }
+
+    async fn agent_totals(&self, _: Range<u64>) -> Rows<AgentTotals> {
+        Ok(HistoryRows::default())
+    }
+
+    async fn statuses(&self, _: Option<&str>, _: Range<u64>) -> Rows<StatusPeriod> {
+        Ok(HistoryRows::default())
+    }
+}
+
+impl Regions for World {
+    fn list(&self) -> Result<Vec<RegionFacts>, Refusal> {
+        let region = |region: &str, within_s| RegionFacts {
+            region: region.to_owned(),
+            time_zone: "Europe/Berlin".to_owned(),
+            holidays: vec![("2027-03-26".to_owned(), format!("Holiday in {region}"))],
+            patience_s: Some(120.0),
+            answer_within_s: Some(within_s),
+        };
+        Ok(vec![region("fra", 20.0), region("sha", 5.0)])
+    }
+
+    fn offers_callback(&self, _: &str, _: u64) -> bool {
+        false
+    }
+}
+
+struct Fixture {
+    context: ServiceContext,
+    world: Arc<World>,
+    methods: MethodTable,
+}
+
+impl Fixture {
+    fn start() -> Self {
+        let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+        clock.advance_ms(NOW_MS - clock.now_ms());
+        env.clock = Arc::new(clock);
+        let (mut context, _) = testing::context(env, config::Config::default());
+        let routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+        context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
+        let (world, mut registry) = (Arc::<World>::default(), Registry::default());
+        context.links.history.set(&(world.clone() as _));
+        context.links.regions.set(&(world.clone() as _));
+        crate::register(&context, &mut registry);
+        Self {
+            context,
+            world,
+            methods: registry.methods,
+        }
+    }
+
+    /// Starts with four weeks of the textbook load: 100 conversations of 180 s in every half hour.
+    fn with_history(today: u32) -> Self {
+        let fixture = Self::start();
+        fixture.record(TODAY_MS - 28 * DAY_MS..TODAY_MS, 100);
+        fixture.record(TODAY_MS..NOW_MS, today);
+        fixture
+    }
+
+    fn record(&self, wall_ms: Range<u64>, offered: u32) {
+        let row = |start_wall_ms| QueueDemand {
+            queue: QUEUE.to_owned(),
+            start_wall_ms,
+            offered,
+            answered: offered,
+            handle_ms: u64::from(offered) * 180_000,
+        };
+        let rows = wall_ms.step_by(SLOT_MS as usize).map(row);
+        self.world.0.lock().rows.extend(rows);
+    }
+
+    async fn call<R: Rpc>(
+        &self,
+        queues: &[&str],
+        mut request: R,
+    ) -> Result<R::Response, ErrorReason> {
+        if let Some(id) = request.request_id_mut() {
+            *id = self.context.env.random.uuid();
+        }
+        let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
+            panic!("services run on the edge");
+        };
+        let mut call = testing::admin_call(&request);
+        call.principal.as_mut().unwrap().queues = queues.iter().map(|it| (*it).into()).collect();
+        decode_response(handlers.call(&call).await).map_err(|refused| refused.reason())
+    }
+
+    async fn day(&self, date: &str) -> v1::GetForecastResponse {
+        let request = v1::GetForecastRequest {
+            queue: QUEUE.to_owned(),
+            start_date: date.to_owned(),
+            days: 1,
+        };
+        self.call(&[], request).await.unwrap()
+    }
+
+    async fn set(&self, settings: ForecastSettings) -> Result<(), ErrorReason> {
+        let request = v1::SetForecastSettingsRequest {
+            queue: QUEUE.to_owned(),
+            settings: Some(settings),
+            ..Default::default()
+        };
+        self.call(&[], request).await.map(drop)
+    }
+
+    async fn import(&self, csv: &str, replace: bool) -> Result<u32, ErrorReason> {
+        let request = v1::ImportForecastHistoryRequest {
+            queue: QUEUE.to_owned(),
+            csv: csv.to_owned(),
+            replace,
+            ..Default::default()
+        };
+        Ok(self.call(&[], request).await?.imported_days)
+    }
+}
+
+fn plans(last_date: &str, end_time: &str) -> ForecastSettings {
+    ForecastSettings {
+        campaigns: vec![v1::ForecastCampaign {
+            name: "Sale".to_owned(),
+            first_date: "2027-03-26".to_owned(),
+            last_date: last_date.to_owned(),
+            uplift_percent: 50.0,
+        }],
+        overrides: vec![v1::ForecastOverride {
+            date: "2027-03-26".to_owned(),
+            start_time: "23:00".to_owned(),
+            end_time: end_time.to_owned(),
+            contacts: Some(20.0),
+            handle_s: Some(60.0),
+        }],
+        ..Default::default()
+    }
+}
+
+#[tokio::test]
+async fn requirements_follow_the_history_and_the_queues_regions() {
+    let fixture = Fixture::with_history(100);
+    let staffing = v1::StaffingSettings {
+        erlang_a: true,
+        shrinkage_percent: Some(25.0),
+        ..Default::default()
+    };
+    let settings = ForecastSettings {
+        staffing: Some(staffing),
+        ..Default::default()
+    };
+    fixture.set(settings).await.unwrap();
+    let link = fixture.context.links.forecasts.get().unwrap();
+    let needs = link
+        .requirements(NOW_MS..NOW_MS + 7 * DAY_MS)
+        .await
+        .unwrap();
+    let [need] = needs.as_slice() else {
+        panic!("only one queue has history");
+    };
+    assert_eq!(
+        (need.model.within_s, need.model.patience_s),
+        (20.0, Some(120.0))
+    );
+    assert_eq!((need.intervals.len(), need.is_rough), (336, false));
+    // The queue's target of 85% takes 13 agents before shrinkage.
+    assert!(need.intervals.iter().all(|it| it.agents == 18));
+    assert!(link.requirements(0..NOW_MS).await.is_err());
+}
+
+#[tokio::test]
+async fn campaigns_and_overrides_change_their_days() {
+    let fixture = Fixture::with_history(100);
+    fixture.set(plans("2027-03-26", "00:00")).await.unwrap();
+    let day = fixture.day("2027-03-26").await;
+    let (campaign, overridden) = (&day.intervals[45], &day.intervals[46]);
+    assert_eq!(campaign.events, ["Holiday in fra", "Sale"]);
+    assert_eq!(campaign.contacts.round(), 150.0);
+    assert_eq!(
+        (overridden.contacts.round(), overridden.handle_s),
+        (10.0, 60.0)
+    );
+    assert!(day.accuracy.unwrap().wape < 1e-9);
+    let short = fixture.day("2027-03-28").await.intervals;
+    assert_eq!((short.len(), short[4].contacts.round()), (46, 100.0));
+    assert_eq!(short[4].local_time, "2027-03-28T03:00");
+}
+
+#[tokio::test]
+async fn a_busy_morning_raises_the_rest_of_today_unless_a_site_is_missing() {
+    let fixture = Fixture::with_history(150);
+    fixture.world.0.lock().missing_sites = vec!["sha".to_owned()];
+    let partial = fixture.day("").await;
+    assert_eq!(partial.missing_sites, ["sha"]);
+    assert_eq!(partial.reforecast_factor, None);
+    fixture.world.0.lock().missing_sites.clear();
+    let today = fixture.day("").await.intervals;
+    assert_eq!(
+        (today[23].actual, today[23].reforecast),
+        (Some(150.0), None)
+    );
+    assert!(today[24].reforecast.unwrap() > 140.0 && today[24].agents > today[23].agents);
+    assert_eq!(
+        fixture.day("2027-03-25").await.intervals[24].reforecast,
+        None
+    );
+}
+
+#[tokio::test]
+async fn the_first_hour_gives_a_rough_forecast() {
+    let fixture = Fixture::start();
+    assert_eq!(fixture.day("").await.intervals, []);
+    fixture.record(NOW_MS - SLOT_MS..NOW_MS + SLOT_MS, 4);
+    let day = fixture.day("2027-03-30").await;
+    assert!(day.rough && day.accuracy.is_none());
+    assert!(
+        day.intervals
+            .iter()
+            .all(|it| it.contacts.round() == 4.0 && it.agents > 0)
+    );
+}
+
+#[tokio::test]
+async fn imports_add_up_replace_recorded_days_and_can_be_deleted() {
+    let fixture = Fixture::with_history(100);
+    assert_eq!(
+        fixture.import("date,00:00\n2027-03-23,7\n", false).await,
+        Ok(1)
+    );
+    assert_eq!(
+        fixture.import("date,00:00\n2026-03-23,7\n", false).await,
+        Ok(2)
+    );
+    assert_eq!(
+        fixture.import("date\n", true).await,
+        Err(ErrorReason::FieldInvalid)
+    );
+    assert_eq!(
+        fixture.day("2027-03-23").await.intervals[0].actual,
+        Some(7.0)
+    );
+    assert_eq!(fixture.import("", true).await, Ok(0));
+    assert_eq!(
+        fixture.day("2027-03-23").await.intervals[0].actual,
+        Some(100.0)
+    );
+}
+
+#[tokio::test]
+async fn invalid_stale_and_unauthorized_requests_are_refused() {
+    let fixture = Fixture::start();
+    let mut invalid = [
+        plans("2027-03-25", "00:00"),
+        plans("2027-03-26", "23:15"),
+        plans("2027-03-26", "22:00"),
+    ]
+    .to_vec();
+    invalid.resize_with(5, ForecastSettings::default);
+    invalid[3].time_zone = "Mars/Olympus".to_owned();
+    invalid[4].staffing.get_or_insert_default().concurrency = Some(f64::NAN);
+    for settings in invalid {
+        assert_eq!(fixture.set(settings).await, Err(ErrorReason::FieldInvalid));
+    }
+    assert_eq!(fixture.set(ForecastSettings::default()).await, Ok(()));
+    assert_eq!(
+        fixture.set(ForecastSettings::default()).await,
+        Err(ErrorReason::Conflict)
+    );
+    let get = |queue: &str| v1::GetForecastRequest {
+        queue: queue.to_owned(),
+        ..Default::default()
+    };
+    assert_eq!(
+        fixture.call(&["city-zh"], get(QUEUE)).await,
+        Err(ErrorReason::PermissionDenied)
+    );
+    assert_eq!(
+        fixture.call(&[], get("nowhere")).await,
+        Err(ErrorReason::QueueNotFound)
+    );
+}

@@ -1,0 +1,138 @@
+//! Validates a queue's settings, and applies the staffing defaults.
+
+use std::ops::{Range, RangeInclusive};
+
+use erlang::StaffingModel;
+use jiff::civil::Time;
+use jiff::tz::TimeZone;
+use proto_api::v1::Refusal;
+use requests::errors::field_invalid;
+use requests::validate::max_bytes;
+
+use crate::import::{CONTACTS_MAX, HANDLE_S_MAX};
+use crate::series::{self, Day, SLOTS};
+use crate::v1::{ForecastCampaign, ForecastOverride, ForecastSettings, StaffingSettings};
+
+const ENTRIES_MAX: usize = 200;
+const NAME_BYTES_MAX: usize = 100;
+const CAMPAIGN_DAYS_MAX: Day = 90;
+pub(crate) const PATIENCE_S_MAX: f64 = 3_600.0;
+pub(crate) const WITHIN_S_MAX: f64 = 86_400.0;
+
+fn within(field: &str, value: Option<f64>, min: f64, max: f64) -> Result<(), Refusal> {
+    match value.is_none_or(|value| (min..=max).contains(&value)) {
+        true => Ok(()),
+        false => Err(field_invalid(field, format!("must be from {min} to {max}"))),
+    }
+}
+
+pub(crate) fn day(field: &str, text: &str) -> Result<Day, Refusal> {
+    series::parse_day(text).ok_or_else(|| field_invalid(field, "must be a date such as 2027-02-06"))
+}
+
+/// Returns the Erlang model for some assumptions. Those that are absent have their defaults, and
+/// the default target is 80% within 20 seconds.
+///
+/// # Errors
+/// Returns `FIELD_INVALID` if an assumption is out of range.
+pub fn staffing_model(it: &StaffingSettings) -> Result<StaffingModel, Refusal> {
+    within("concurrency", it.concurrency, 1.0, 20.0)?;
+    within("shrinkage_percent", it.shrinkage_percent, 0.0, 90.0)?;
+    within(
+        "occupancy_max_percent",
+        it.occupancy_max_percent,
+        10.0,
+        100.0,
+    )?;
+    within("target_percent", it.target_percent, 1.0, 99.9)?;
+    within("within_s", it.within_s, 0.0, WITHIN_S_MAX)?;
+    within("patience_s", it.patience_s, 1.0, PATIENCE_S_MAX)?;
+    within("handle_s", it.handle_s, 1.0, HANDLE_S_MAX)?;
+    Ok(StaffingModel {
+        target: it.target_percent.unwrap_or(80.0) / 100.0,
+        within_s: it.within_s.unwrap_or(20.0),
+        patience_s: it.patience_s.filter(|_| it.erlang_a),
+        concurrency: it.concurrency.unwrap_or(1.0),
+        shrinkage: it.shrinkage_percent.unwrap_or(0.0) / 100.0,
+        occupancy_max: it.occupancy_max_percent.unwrap_or(90.0) / 100.0,
+    })
+}
+
+impl ForecastCampaign {
+    pub(crate) fn days(&self) -> Result<RangeInclusive<Day>, Refusal> {
+        let first = day("campaigns.first_date", &self.first_date)?;
+        let last = day("campaigns.last_date", &self.last_date)?;
+        if !(first..=first + CAMPAIGN_DAYS_MAX).contains(&last) {
+            let problem = format!("must be 0 to {CAMPAIGN_DAYS_MAX} days after the first date");
+            return Err(field_invalid("campaigns.last_date", problem));
+        }
+        Ok(first..=last)
+    }
+}
+
+impl ForecastOverride {
+    /// Returns the day and the slots that the override covers.
+    pub(crate) fn slots(&self) -> Result<(Day, Range<usize>), Refusal> {
+        let slot = |field, text: &str| {
+            let time = Time::strptime("%H:%M", text).ok();
+            let slot = time.filter(|it| it.minute() % 30 == 0).map(series::slot_of);
+            slot.ok_or_else(|| field_invalid(field, "must be a time such as 14:00 or 14:30"))
+        };
+        let start = slot("overrides.start_time", &self.start_time)?;
+        let end = match slot("overrides.end_time", &self.end_time)? {
+            0 => SLOTS,
+            end => end,
+        };
+        if start >= end {
+            return Err(field_invalid(
+                "overrides.end_time",
+                "must be after the start",
+            ));
+        }
+        Ok((day("overrides.date", &self.date)?, start..end))
+    }
+}
+
+pub(crate) fn validate(settings: &ForecastSettings) -> Result<(), Refusal> {
+    if !settings.time_zone.is_empty() && TimeZone::get(&settings.time_zone).is_err() {
+        let problem = "must be an IANA time zone such as Europe/Berlin";
+        return Err(field_invalid("time_zone", problem));
+    }
+    staffing_model(&settings.staffing.unwrap_or_default())?;
+    for (field, count) in [
+        ("holidays", settings.holidays.len()),
+        ("campaigns", settings.campaigns.len()),
+        ("overrides", settings.overrides.len()),
+    ] {
+        if count > ENTRIES_MAX {
+            let problem = format!("must have at most {ENTRIES_MAX} entries");
+            return Err(field_invalid(field, problem));
+        }
+    }
+    for it in &settings.holidays {
+        day("holidays.date", &it.date)?;
+        max_bytes("holidays.name", &it.name, NAME_BYTES_MAX)?;
+    }
+    for it in &settings.campaigns {
+        it.days()?;
+        max_bytes("campaigns.name", &it.name, NAME_BYTES_MAX)?;
+        if it.name.is_empty() {
+            return Err(field_invalid("campaigns.name", "is required"));
+        }
+        within(
+            "campaigns.uplift_percent",
+            Some(it.uplift_percent),
+            -100.0,
+            1e3,
+        )?;
+    }
+    for it in &settings.overrides {
+        it.slots()?;
+        within("overrides.contacts", it.contacts, 0.0, CONTACTS_MAX)?;
+        within("overrides.handle_s", it.handle_s, 1.0, HANDLE_S_MAX)?;
+        if it.contacts.or(it.handle_s).is_none() {
+            return Err(field_invalid("overrides", "must set contacts or handle_s"));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,332 @@
+//! The RPCs about one review.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use proto_api::v1::transcript_item::Content;
+use proto_api::v1::{
+    self as api, ConversationState, ConversationSummary, Principal, Refusal, author,
+};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{field_invalid, not_found, permission_denied};
+use requests::methods::Handlers;
+use requests::validate;
+use service_kit::{
+    Address, Entity as _, Stored, TrainingTask, Transaction, agent_profile, principal,
+};
+
+use crate::model::{self, UNTOUCHED_MS, not_allowed};
+use crate::store::v1::StoredReview;
+use crate::v1::{self, QualityReview, ReviewReason, ReviewState};
+use crate::{DAY_MS, Reviews};
+
+/// The most pages of 1,000 items that are read to check an evaluation against its transcript.
+const TRANSCRIPT_PAGES_MAX: usize = 20;
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Reviews>>) {
+    handlers.add::<v1::CreateReviewRequest>(|service, request, call| {
+        Box::pin(create(service, request, call))
+    });
+    handlers.add::<v1::GetReviewRequest>(|service, request, call| {
+        Box::pin(get(service, request, call))
+    });
+    handlers.add::<v1::GetReviewTranscriptRequest>(|service, request, call| {
+        Box::pin(transcript(service, request, call))
+    });
+    handlers.add::<v1::ScoreReviewRequest>(|service, request, call| {
+        Box::pin(score(service, request, call))
+    });
+    handlers.add::<v1::RespondToReviewRequest>(|service, request, call| {
+        Box::pin(respond(service, request, call))
+    });
+    handlers.add::<v1::CloseReviewRequest>(|service, request, call| {
+        Box::pin(close(service, request, call))
+    });
+    handlers.add::<v1::AssignReviewTrainingRequest>(|service, request, call| {
+        Box::pin(assign_training(service, request, call))
+    });
+}
+
+impl Reviews {
+    pub(crate) fn may_see(&self, caller: &Principal, review: &QualityReview) -> bool {
+        let config = self.context.cluster.routing_config();
+        let profile = (config.as_deref()).and_then(|it| agent_profile(it, &review.agent));
+        review.is_visible(caller, profile.map_or("", |it| it.site.as_str()))
+    }
+
+    /// Fills in the names for display.
+    pub(crate) fn add_names(&self, review: &mut QualityReview) -> Result<(), Refusal> {
+        let config = self.context.cluster.routing_config();
+        let profile = (config.as_deref()).and_then(|it| agent_profile(it, &review.agent));
+        let name = profile.map(|it| &it.display_name);
+        review.agent_name = (name.filter(|it| !it.is_empty()).unwrap_or(&review.agent)).clone();
+        for evaluation in &mut review.evaluations {
+            evaluation.reviewer_name = self.staff.display_name(&evaluation.reviewer)?;
+        }
+        Ok(())
+    }
+
+    /// Reads a review and its record. One that the caller may not see is `NOT_FOUND`.
+    async fn read(
+        &self,
+        caller: &Principal,
+        id: &str,
+    ) -> Result<(QualityReview, Stored<StoredReview>), Refusal> {
+        let (cell, id) = model::locate(id)?;
+        let found = self.context.store.get::<StoredReview>(cell, &id).await?;
+        let found = found.and_then(|stored| Some((stored.value.review.clone()?, stored)));
+        (found.filter(|(review, _)| self.may_see(caller, review)))
+            .ok_or_else(|| not_found(StoredReview::KIND, &id))
+    }
+
+    /// Changes a review and restarts its retention. `rule` returns the type of the event to emit,
+    /// if any, and the response. It can also set the record's customer key.
+    async fn change<R: prost::Message + Default>(
+        &self,
+        call: &ForwardCall,
+        (id, request_id): (&str, &str),
+        rule: impl Fn(&mut QualityReview, &mut String) -> Result<(Option<&'static str>, R), Refusal>,
+    ) -> Result<R, Refusal> {
+        let (caller, cell) = (principal(call)?, model::locate(id)?.0);
+        let retention_ms = u64::from(self.settings()?.retention_days) * DAY_MS;
+        let attempt = || async {
+            let (mut review, read) = self.read(caller, id).await?;
+            let mut customer_key = read.value.customer_key.clone();
+            let (event, response) = rule(&mut review, &mut customer_key)?;
+            let mut writes = Transaction::default();
+            if let Some(kind) = event {
+                writes.event(review.event(kind, caller));
+            }
+            review.revision += 1;
+            let kept_ms = match review.evaluations.is_empty() {
+                true => UNTOUCHED_MS,
+                false => retention_ms,
+            };
+            let record = StoredReview {
+                review: Some(review),
+                customer_key,
+                expires_wall_ms: self.now_ms() + kept_ms,
+            };
+            writes.update(&read, &record);
+            Ok((writes, response))
+        };
+        (self.context.store.write(call, (cell, request_id), attempt)).await
+    }
+
+    async fn transcript_page(
+        &self,
+        review: &QualityReview,
+        (after_sequence, after_note): (u64, u64),
+    ) -> Result<api::SupervisorServiceGetTranscriptResponse, Refusal> {
+        let request = api::SupervisorServiceGetTranscriptRequest {
+            conversation_id: review.conversation_id.clone(),
+            after_sequence,
+            page_size: 1_000,
+            after_note,
+        };
+        self.context.api.call_as_system(&request).await
+    }
+
+    /// Returns the key of the conversation's customer, and the sequence numbers of its messages.
+    ///
+    /// # Errors
+    /// Returns `PERMISSION_DENIED` if the caller wrote one of them, for example before a transfer.
+    async fn inspect(
+        &self,
+        caller: &Principal,
+        review: &QualityReview,
+    ) -> Result<(String, BTreeSet<u64>), Refusal> {
+        let is_caller = |it: &api::Author| match it.kind() {
+            author::Kind::Agent => it.name == caller.agent,
+            author::Kind::Supervisor => it.name == caller.name,
+            _ => false,
+        };
+        let (mut key, mut messages, mut cursor) = (String::new(), BTreeSet::new(), (0, 0));
+        for _ in 0..TRANSCRIPT_PAGES_MAX {
+            let page = self.transcript_page(review, cursor).await?;
+            key = customer_key(&page.conversation.unwrap_or_default());
+            cursor.1 = page.notes.last().map_or(cursor.1, |note| note.number);
+            for item in page.items {
+                cursor.0 = item.sequence;
+                if let Some(Content::Message(message)) = item.content {
+                    if message.author.as_ref().is_some_and(is_caller) {
+                        let problem = "you cannot review a conversation in which you have written";
+                        return Err(permission_denied(problem));
+                    }
+                    messages.insert(item.sequence);
+                }
+            }
+            if !page.has_more {
+                break;
+            }
+        }
+        Ok((key, messages))
+    }
+}
+
+fn customer_key(conversation: &ConversationSummary) -> String {
+    model::customer_key(&Address {
+        account: conversation.account.clone(),
+        customer: conversation.customer.clone(),
+    })
+}
+
+async fn create(
+    service: &Reviews,
+    request: &v1::CreateReviewRequest,
+    call: &ForwardCall,
+) -> Result<v1::CreateReviewResponse, Refusal> {
+    let (caller, context) = (principal(call)?, &service.context);
+    let id = validate::conversation(&request.conversation_id)?;
+    let get = api::GetConversationRequest {
+        conversation_id: id.to_string(),
+    };
+    let found = context.api.call_as_caller(&get, call).await?;
+    let it = found.conversation.unwrap_or_default();
+    let has_ended = [ConversationState::Closed, ConversationState::WrapUp].contains(&it.state());
+    if !has_ended || it.agent.is_empty() {
+        let problem = "only an ended conversation that an agent has handled can be reviewed";
+        return Err(not_allowed(problem));
+    }
+    let reason = match request.calibration {
+        true => ReviewReason::Calibration,
+        false => ReviewReason::Manual,
+    };
+    let (settings, now_ms) = (service.settings()?, service.now_ms());
+    let facts = [it.agent.as_str(), &it.queue, &it.site];
+    let new = QualityReview::new(&get.conversation_id, facts, reason, (&settings, now_ms));
+    if new.is_about(caller) {
+        return Err(permission_denied("you cannot review your own conversation"));
+    }
+    let rule = || async {
+        let (mut review, mut writes) = (new.clone(), Transaction::default());
+        let review_id = review.review_id.clone();
+        let read = (context.store.get::<StoredReview>(id.cell.0, &review_id)).await?;
+        let old = read.as_ref().and_then(|read| read.value.review.as_ref());
+        // A dismissed review starts again.
+        if old.is_none_or(|old| old.state() == ReviewState::Closed && old.evaluations.is_empty()) {
+            review.revision += old.map_or(0, |old| old.revision);
+            let record = StoredReview {
+                review: Some(review),
+                customer_key: customer_key(&it),
+                expires_wall_ms: now_ms + UNTOUCHED_MS,
+            };
+            writes.create_or_update(read.as_ref(), &record);
+        }
+        Ok((writes, v1::CreateReviewResponse { review_id }))
+    };
+    let target = (id.cell.0, request.request_id.as_str());
+    context.store.write(call, target, rule).await
+}
+
+async fn get(
+    service: &Reviews,
+    request: &v1::GetReviewRequest,
+    call: &ForwardCall,
+) -> Result<v1::GetReviewResponse, Refusal> {
+    let (caller, now_ms) = (principal(call)?, service.now_ms());
+    let (mut review, _) = service.read(caller, &request.review_id).await?;
+    review.redact(caller);
+    service.add_names(&mut review)?;
+    Ok(v1::GetReviewResponse {
+        spreads: match review.is_calibration() {
+            true => review.spreads(),
+            false => Vec::new(),
+        },
+        may_score: review.slot_for(caller).is_ok(),
+        may_acknowledge: review.check_response(caller, false, now_ms).is_ok(),
+        may_appeal: review.check_response(caller, true, now_ms).is_ok(),
+        review: Some(review),
+    })
+}
+
+async fn transcript(
+    service: &Reviews,
+    request: &v1::GetReviewTranscriptRequest,
+    call: &ForwardCall,
+) -> Result<v1::GetReviewTranscriptResponse, Refusal> {
+    let (review, _) = service.read(principal(call)?, &request.review_id).await?;
+    let cursor = (request.after_sequence, request.after_note);
+    let page = Some(service.transcript_page(&review, cursor).await?);
+    Ok(v1::GetReviewTranscriptResponse { page })
+}
+
+async fn score(
+    service: &Reviews,
+    request: &v1::ScoreReviewRequest,
+    call: &ForwardCall,
+) -> Result<v1::ScoreReviewResponse, Refusal> {
+    let (caller, settings) = (principal(call)?, service.settings()?);
+    let (review, _) = service.read(caller, &request.review_id).await?;
+    let (key, messages) = service.inspect(caller, &review).await?;
+    let mut commented = request.comments.iter().map(|comment| comment.sequence);
+    if let Some(sequence) = commented.find(|sequence| !messages.contains(sequence)) {
+        let problem = format!("must name a message, but the transcript has none at {sequence}");
+        return Err(field_invalid("comments.sequence", problem));
+    }
+    let rule = |review: &mut QualityReview, customer_key: &mut String| {
+        customer_key.clone_from(&key);
+        let event = review.evaluate(caller, request, (&settings, service.now_ms()))?;
+        let revision = review.revision + 1;
+        Ok((event, v1::ScoreReviewResponse { revision }))
+    };
+    (service.change(call, (&request.review_id, &request.request_id), rule)).await
+}
+
+async fn respond(
+    service: &Reviews,
+    request: &v1::RespondToReviewRequest,
+    call: &ForwardCall,
+) -> Result<v1::RespondToReviewResponse, Refusal> {
+    let caller = principal(call)?;
+    let rule = |review: &mut QualityReview, _: &mut String| {
+        let event = review.respond(caller, request.appeal.as_deref(), service.now_ms())?;
+        Ok((Some(event), v1::RespondToReviewResponse {}))
+    };
+    (service.change(call, (&request.review_id, &request.request_id), rule)).await
+}
+
+async fn close(
+    service: &Reviews,
+    request: &v1::CloseReviewRequest,
+    call: &ForwardCall,
+) -> Result<v1::CloseReviewResponse, Refusal> {
+    let rule = |review: &mut QualityReview, _: &mut String| {
+        review.close(request.revision)?;
+        Ok((None, v1::CloseReviewResponse {}))
+    };
+    (service.change(call, (&request.review_id, &request.request_id), rule)).await
+}
+
+async fn assign_training(
+    service: &Reviews,
+    request: &v1::AssignReviewTrainingRequest,
+    call: &ForwardCall,
+) -> Result<v1::AssignReviewTrainingResponse, Refusal> {
+    let caller = principal(call)?;
+    validate::request_id(&request.request_id)?;
+    let (review, _) = service.read(caller, &request.review_id).await?;
+    if review.is_about(caller) {
+        return Err(permission_denied("you cannot assign training to yourself"));
+    }
+    if review.score.is_none() {
+        return Err(not_allowed("only a submitted review can lead to training"));
+    }
+    let task = TrainingTask {
+        id: format!("review-{}", review.review_id),
+        agent: review.agent,
+        title: request.title.clone(),
+        conversation_id: review.conversation_id,
+        minutes: request.minutes,
+        due_wall_ms: 0,
+        assigned_by: caller.name.clone(),
+    };
+    // The assignment is idempotent, so a retry after a failure below completes the link.
+    let training_id = service.context.links.coaching.get()?.assign(&task).await?;
+    let rule = |review: &mut QualityReview, _: &mut String| {
+        review.training_id.clone_from(&training_id);
+        let training_id = training_id.clone();
+        Ok((None, v1::AssignReviewTrainingResponse { training_id }))
+    };
+    (service.change(call, (&request.review_id, &request.request_id), rule)).await
+}

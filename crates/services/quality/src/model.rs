@@ -1,0 +1,338 @@
+//! The stages of a review, and what each caller may see and do.
+//!
+//! Invariants: a submitted evaluation never changes. An agent sees neither drafts nor calibrations
+//! of their own conversations. A reviewer sees no other answers in a calibration before they submit.
+
+use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
+use requests::errors::{field_invalid, permission_denied, refusal};
+use requests::validate;
+use service_kit::{Address, Entity, Event};
+
+use crate::DAY_MS;
+use crate::form::{check_count, check_text};
+use crate::store::v1::StoredReview;
+use crate::v1::{
+    QualityReview, QualitySettings, ReviewAnswer, ReviewEvaluation, ReviewReason, ReviewState,
+    ScoreReviewRequest,
+};
+
+/// The suffix of a calibration's ID.
+pub(crate) const CALIBRATION: &str = "-calibration";
+/// The index key of the reviews that await their first evaluation.
+pub(crate) const BACKLOG: &str = "backlog";
+/// The prefix of the index keys that order the scored reviews by their submission.
+pub(crate) const SUBMITTED: &str = "submitted/";
+/// How long a review that has no evaluation is kept.
+pub(crate) const UNTOUCHED_MS: u64 = 14 * DAY_MS;
+/// With the limits of the texts, this keeps a calibration within the size limit of a record.
+const REVIEWERS_MAX: usize = 10;
+const FEEDBACK_BYTES_MAX: usize = 3_000;
+
+/// Returns a review's cell, and its ID in canonical form.
+pub(crate) fn locate(id: &str) -> Result<(u32, String), Refusal> {
+    let base = id.strip_suffix(CALIBRATION);
+    let invalid = |_| field_invalid("review_id", "must be an ID such as c1-42");
+    let conversation = validate::conversation(base.unwrap_or(id)).map_err(invalid)?;
+    let suffix = base.map_or("", |_| CALIBRATION);
+    Ok((conversation.cell.0, format!("{conversation}{suffix}")))
+}
+
+/// Returns the index key of a customer's reviews.
+pub(crate) fn customer_key(Address { account, customer }: &Address) -> String {
+    format!("customer/{}/{account}/{customer}", account.len())
+}
+
+/// Returns the prefix of the narrowest index that has the matching reviews, ordered by position.
+pub(crate) fn list_prefix(calibration: bool, agent: &str, state: ReviewState) -> String {
+    match (calibration, agent) {
+        (true, _) => "calibration/".to_owned(),
+        (false, "") => format!("state/{}/", i32::from(state)),
+        (false, agent) => format!("agent/{}/{agent}/", agent.len()),
+    }
+}
+
+pub(crate) fn not_allowed(message: &str) -> Refusal {
+    refusal(ErrorReason::NotAllowed, message)
+}
+
+impl Entity for StoredReview {
+    const KIND: &'static str = "quality_review";
+
+    fn id(&self) -> String {
+        (self.review.as_ref()).map_or_else(String::new, |it| it.review_id.clone())
+    }
+
+    fn index_keys(&self) -> Vec<String> {
+        let Some(review) = &self.review else {
+            return Vec::new();
+        };
+        let (state, calibration) = (review.state(), review.is_calibration());
+        let key = |agent, state| list_prefix(calibration, agent, state) + &review.position();
+        let mut keys = vec![key("", ReviewState::Unspecified)];
+        keys.extend(Some(self.customer_key.clone()).filter(|key| !key.is_empty()));
+        if !calibration {
+            keys.extend([key("", state), key(&review.agent, state)]);
+            keys.extend((state == ReviewState::Pending).then(|| BACKLOG.to_owned()));
+            let first = review.evaluations.first().filter(|it| it.is_submitted());
+            keys.extend(first.map(|it| format!("{SUBMITTED}{:013}", it.submitted_wall_ms)));
+        }
+        keys
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        self.expires_wall_ms
+    }
+}
+
+impl ReviewEvaluation {
+    fn is_submitted(&self) -> bool {
+        self.submitted_wall_ms != 0
+    }
+
+    /// Returns only who made the evaluation and when.
+    pub(crate) fn without_answers(&self) -> Self {
+        Self {
+            reviewer: self.reviewer.clone(),
+            submitted_wall_ms: self.submitted_wall_ms,
+            ..Self::default()
+        }
+    }
+}
+
+impl QualityReview {
+    /// Creates a pending review. `facts` are the conversation's agent, queue and site.
+    pub(crate) fn new(
+        conversation_id: &str,
+        [agent, queue, site]: [&str; 3],
+        reason: ReviewReason,
+        (settings, now_ms): (&QualitySettings, u64),
+    ) -> Self {
+        let is_calibration = reason == ReviewReason::Calibration;
+        let suffix = if is_calibration { CALIBRATION } else { "" };
+        Self {
+            review_id: format!("{conversation_id}{suffix}"),
+            conversation_id: conversation_id.to_owned(),
+            state: ReviewState::Pending.into(),
+            reason: reason.into(),
+            agent: agent.to_owned(),
+            queue: queue.to_owned(),
+            site: site.to_owned(),
+            created_wall_ms: now_ms,
+            revision: 1,
+            form: settings.form_for(queue),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn is_calibration(&self) -> bool {
+        self.reason() == ReviewReason::Calibration
+    }
+
+    /// Returns the key that orders the reviews of all cells.
+    pub(crate) fn position(&self) -> String {
+        format!("{:013}/{}", self.created_wall_ms, self.review_id)
+    }
+
+    pub(crate) fn is_about(&self, caller: &Principal) -> bool {
+        caller.agent == self.agent
+    }
+
+    /// Returns true if the caller may read the review. `agent_site` is its agent's site, if known.
+    pub(crate) fn is_visible(&self, caller: &Principal, agent_site: &str) -> bool {
+        let allows = |limit: &[String], it: &str| limit.is_empty() || limit.iter().any(|l| l == it);
+        if self.is_about(caller) {
+            return self.score.is_some();
+        }
+        caller.role() != Role::Agent
+            && allows(&caller.queues, &self.queue)
+            && (allows(&caller.sites, &self.site) || allows(&caller.sites, agent_site))
+    }
+
+    /// Removes the evaluations that the caller may not see yet.
+    pub(crate) fn redact(&mut self, caller: &Principal) {
+        if self.is_about(caller) {
+            self.evaluations.retain(ReviewEvaluation::is_submitted);
+        } else if self.is_calibration() {
+            let is_revealed = self.state() == ReviewState::Closed || self.has_submitted(caller);
+            for it in &mut self.evaluations {
+                if it.reviewer != caller.name && !(is_revealed && it.is_submitted()) {
+                    *it = it.without_answers();
+                }
+            }
+        }
+    }
+
+    fn has_submitted(&self, caller: &Principal) -> bool {
+        (self.evaluations.iter()).any(|it| it.reviewer == caller.name && it.is_submitted())
+    }
+
+    /// Returns, for each question, the range of the credits in the submitted evaluations.
+    pub(crate) fn spreads(&self) -> Vec<f64> {
+        let spread = |index: usize| {
+            let submitted = self.evaluations.iter().filter(|it| it.is_submitted());
+            let answers = submitted.filter_map(|it| it.answers.get(index).copied());
+            let credits = answers.filter_map(|it| ReviewAnswer::try_from(it).ok()?.credit());
+            let (low, high) = credits.fold((1.0, 0.0), |(l, h), it| (it.min(l), it.max(h)));
+            f64::max(high - low, 0.0)
+        };
+        let count = self.form.as_ref().map_or(0, |form| form.questions.len());
+        (0..count).map(spread).collect()
+    }
+
+    /// Returns the index of the evaluation that the caller may write.
+    ///
+    /// # Errors
+    /// Explains why the caller may not score the review.
+    pub(crate) fn slot_for(&self, caller: &Principal) -> Result<usize, Refusal> {
+        if self.is_about(caller) || caller.role() == Role::Agent {
+            return Err(permission_denied("you cannot review your own conversation"));
+        }
+        match (self.state(), self.has_submitted(caller)) {
+            (ReviewState::Pending, false) if self.is_calibration() => {
+                let own = (self.evaluations.iter()).position(|it| it.reviewer == caller.name);
+                let slot = Some(own.unwrap_or(self.evaluations.len()));
+                let full = || not_allowed(&format!("{REVIEWERS_MAX} reviewers already take part"));
+                slot.filter(|slot| *slot < REVIEWERS_MAX).ok_or_else(full)
+            }
+            (ReviewState::Pending, false) => Ok(0),
+            (ReviewState::Appealed, false) => Ok(1),
+            (ReviewState::Appealed, true) => Err(permission_denied(
+                "a different reviewer must decide the appeal",
+            )),
+            _ => Err(not_allowed("the review does not await your evaluation")),
+        }
+    }
+
+    pub(crate) fn require_revision(&self, revision: u64) -> Result<(), Refusal> {
+        let message = "someone else has changed the review; read it and try again";
+        ((self.revision == revision).then_some(()))
+            .ok_or_else(|| refusal(ErrorReason::Conflict, message))
+    }
+
+    /// Stores the caller's evaluation, and returns the type of the event to emit, if any.
+    pub(crate) fn evaluate(
+        &mut self,
+        caller: &Principal,
+        request: &ScoreReviewRequest,
+        (settings, now_ms): (&QualitySettings, u64),
+    ) -> Result<Option<&'static str>, Refusal> {
+        if !self.is_calibration() {
+            self.require_revision(request.revision)?;
+        }
+        let slot = self.slot_for(caller)?;
+        let evaluation = self.evaluation_from(caller, request, now_ms)?;
+        let score = evaluation.score;
+        match self.evaluations.get_mut(slot) {
+            Some(draft) => *draft = evaluation,
+            None => self.evaluations.push(evaluation),
+        }
+        if request.draft || self.is_calibration() {
+            return Ok(None);
+        }
+        self.score = score;
+        if self.state() == ReviewState::Appealed {
+            self.set_state(ReviewState::Decided);
+            return Ok(Some("review.decided"));
+        }
+        self.set_state(ReviewState::Submitted);
+        self.appeal_until_wall_ms = now_ms + u64::from(settings.appeal_days) * DAY_MS;
+        Ok(Some("review.submitted"))
+    }
+
+    fn evaluation_from(
+        &self,
+        caller: &Principal,
+        request: &ScoreReviewRequest,
+        now_ms: u64,
+    ) -> Result<ReviewEvaluation, Refusal> {
+        let form = self.form.clone().unwrap_or_default();
+        let (answers, count) = (Vec::from_iter(request.answers()), form.questions.len());
+        if answers.len() != count || request.answers.len() != count {
+            let problem = format!("must have one valid answer for each of the {count} questions");
+            return Err(field_invalid("answers", problem));
+        }
+        validate::max_bytes("summary", &request.summary, FEEDBACK_BYTES_MAX)?;
+        if self.state() == ReviewState::Appealed && !request.draft {
+            check_text("summary", &request.summary, FEEDBACK_BYTES_MAX)?;
+        }
+        check_count("comments", &request.comments, 0..=20)?;
+        for comment in &request.comments {
+            check_text("comments.text", &comment.text, 900)?;
+        }
+        let result = (!request.draft).then(|| form.score(&answers)).transpose()?;
+        Ok(ReviewEvaluation {
+            reviewer: caller.name.clone(),
+            reviewer_name: String::new(),
+            answers: request.answers.clone(),
+            summary: request.summary.trim().to_owned(),
+            comments: request.comments.clone(),
+            submitted_wall_ms: result.map_or(0, |_| now_ms),
+            score: result.map(|result| result.0),
+            critical_failure: result.is_some_and(|result| result.1),
+        })
+    }
+
+    /// Checks that the caller may acknowledge the review, or appeal it.
+    pub(crate) fn check_response(
+        &self,
+        caller: &Principal,
+        is_appeal: bool,
+        now_ms: u64,
+    ) -> Result<(), Refusal> {
+        if !self.is_about(caller) {
+            Err(permission_denied("only the reviewed agent can respond"))
+        } else if self.state() != ReviewState::Submitted {
+            Err(not_allowed("you have already responded to this review"))
+        } else if is_appeal && self.appeal_until_wall_ms <= now_ms {
+            Err(not_allowed("the deadline for an appeal has passed"))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Records the agent's response, and returns the type of the event to emit.
+    pub(crate) fn respond(
+        &mut self,
+        caller: &Principal,
+        appeal: Option<&str>,
+        now_ms: u64,
+    ) -> Result<&'static str, Refusal> {
+        self.check_response(caller, appeal.is_some(), now_ms)?;
+        let Some(appeal) = appeal else {
+            self.set_state(ReviewState::Acknowledged);
+            return Ok("review.acknowledged");
+        };
+        check_text("appeal", appeal, FEEDBACK_BYTES_MAX)?;
+        self.appeal = appeal.trim().to_owned();
+        self.set_state(ReviewState::Appealed);
+        Ok("review.appealed")
+    }
+
+    /// Dismisses a pending review, or ends a calibration.
+    pub(crate) fn close(&mut self, revision: u64) -> Result<(), Refusal> {
+        self.require_revision(revision)?;
+        if self.state() != ReviewState::Pending {
+            return Err(not_allowed("only a pending review can be closed"));
+        }
+        self.evaluations.retain(ReviewEvaluation::is_submitted);
+        self.set_state(ReviewState::Closed);
+        Ok(())
+    }
+
+    /// Returns an event for the feed, which contains no text.
+    pub(crate) fn event(&self, kind: &str, caller: &Principal) -> Event {
+        let percent = format!("{:.0}", 100.0 * self.score.unwrap_or_default());
+        let facts = [
+            ("agent", &self.agent),
+            ("queue", &self.queue),
+            ("site", &self.site),
+            ("scorePercent", &percent),
+        ];
+        Event {
+            kind: kind.to_owned(),
+            subject: self.conversation_id.clone(),
+            principal: caller.label(),
+            data: (facts.map(|(name, value)| (name.to_owned(), value.clone()))).into(),
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! Exports and erases the reviews of a customer's conversations, whose feedback can quote them.
+
+use std::collections::BTreeSet;
+
+use proto_api::v1::Refusal;
+use serde_json::{Value, json};
+use service_kit::{DataSubject, Entity as _, PersonalData, Scan, Transaction};
+
+use crate::Reviews;
+use crate::model::{customer_key, locate};
+use crate::store::v1::StoredReview;
+use crate::v1::{QualityReview, ReviewEvaluation};
+
+fn of_customer(subject: &DataSubject) -> Scan {
+    Scan::index_key(StoredReview::KIND, &customer_key(&subject.identity))
+}
+
+/// Returns a review's texts. The scores and the reviewers' names are about staff, and are left out.
+fn exported(review: QualityReview) -> (&'static str, Value) {
+    let feedback = |it: &ReviewEvaluation| {
+        let comments = it.comments.iter();
+        let comments = comments.map(|it| json!({ "sequence": it.sequence, "text": it.text }));
+        json!({ "summary": it.summary, "comments": Vec::from_iter(comments) })
+    };
+    let value = json!({
+        "conversationId": review.conversation_id, "createdWallMs": review.created_wall_ms,
+        "feedback": Vec::from_iter(review.evaluations.iter().map(feedback)), "appeal": review.appeal,
+    });
+    (StoredReview::KIND, value)
+}
+
+#[async_trait::async_trait]
+impl PersonalData for Reviews {
+    async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
+        let mut all = Vec::new();
+        for cell in self.cells() {
+            all.extend(self.scan_all(cell, of_customer(subject), exported).await?);
+        }
+        Ok(all)
+    }
+
+    async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
+        for cell in self.cells() {
+            let keyed = self.scan_all(cell, of_customer(subject), |it| it.review_id);
+            let mut ids = BTreeSet::from_iter(keyed.await?);
+            // A sampled review has no customer key until it has an evaluation.
+            let located = subject.conversation_ids.iter().flat_map(|id| locate(id));
+            ids.extend(located.filter(|it| it.0 == cell).map(|it| it.1));
+            for batch in Vec::from_iter(ids).chunks(500) {
+                let mut writes = Transaction::default();
+                for id in batch {
+                    writes.delete::<StoredReview>(id);
+                }
+                self.context.store.commit(cell, writes).await?;
+            }
+        }
+        Ok(())
+    }
+}

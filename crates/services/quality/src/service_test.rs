@@ -1,0 +1,478 @@
+//! Tests of `QualityService`, with a fake engine and fake coaching.
+
+use std::future::ready;
+use std::sync::Arc;
+use std::time::Duration;
+
+use platform::WallClock as _;
+use platform::memory::ManualClock;
+use ports::RecordReplica as _;
+use proto_api::rpc::{Rpc, decode_response};
+use proto_api::v1::{self as api, ErrorReason, Principal, Refusal, Role};
+use proto_internal::raft::v1::ForwardCall;
+use requests::methods::{Dispatch, Handlers, MethodTable};
+use service_kit::testing::{self, FixedStaff, MemoryStore};
+use service_kit::{
+    Address, Coaching, DataSubject, Dispatcher, Event, Registry, Runner, ServiceContext,
+    TrainingTask,
+};
+
+use crate::DAY_MS;
+use crate::v1::ReviewAnswer::{self, No, Partly, Yes};
+use crate::v1::{self, QualityReview, QualitySettings, ReviewReason, ReviewState};
+
+const ID: &str = "c1-7";
+const STAFF: FixedStaff = FixedStaff(&[
+    ("root", Role::Admin),
+    ("sue", Role::Supervisor),
+    ("tom", Role::Supervisor),
+    ("ada", Role::Agent),
+    ("ben", Role::Agent),
+]);
+
+/// Every conversation is Ann's with the agent `ada`, who took it over from `ben`.
+fn conversation(id: &str) -> Option<api::ConversationSummary> {
+    let state = match id {
+        "c1-999" => api::ConversationState::Active,
+        _ => api::ConversationState::Closed,
+    };
+    Some(api::ConversationSummary {
+        state: state.into(),
+        agent: "ada".to_owned(),
+        queue: "support".to_owned(),
+        site: "fra".to_owned(),
+        account: "web".to_owned(),
+        customer: "ann".to_owned(),
+        ..Default::default()
+    })
+}
+
+fn engine(handlers: &mut Handlers<()>) {
+    handlers.add::<api::GetLayoutRequest>(|(), _, _| {
+        let mut layout = api::GetLayoutResponse::default();
+        layout.cells.push(api::CellLayout {
+            cell: "c2".to_owned(),
+            home: "sha".to_owned(),
+            ..Default::default()
+        });
+        Box::pin(ready(Ok(layout)))
+    });
+    handlers.add::<api::GetConversationRequest>(|(), request, _| {
+        Box::pin(ready(Ok(api::GetConversationResponse {
+            conversation: conversation(&request.conversation_id),
+            ..Default::default()
+        })))
+    });
+    handlers.add::<api::SupervisorServiceGetTranscriptRequest>(|(), request, _| {
+        let item = |(sequence, name): (u64, &str)| api::TranscriptItem {
+            sequence,
+            content: Some(api::transcript_item::Content::Message(api::Message {
+                author: Some(api::Author {
+                    kind: api::author::Kind::Agent.into(),
+                    name: name.to_owned(),
+                    ..Default::default()
+                }),
+                ..Default::default()
+            })),
+            ..Default::default()
+        };
+        Box::pin(ready(Ok(api::SupervisorServiceGetTranscriptResponse {
+            conversation: conversation(&request.conversation_id),
+            items: [(1, "ben"), (2, "ada")].map(item).into(),
+            ..Default::default()
+        })))
+    });
+}
+
+struct FakeCoaching;
+
+#[async_trait::async_trait]
+impl Coaching for FakeCoaching {
+    async fn assign(&self, task: &TrainingTask) -> Result<String, Refusal> {
+        Ok(format!("{} for {}", task.id, task.agent))
+    }
+
+    fn open_training(&self) -> Result<Vec<TrainingTask>, Refusal> {
+        Ok(Vec::new())
+    }
+
+    fn is_new_agent(&self, agent: &str) -> bool {
+        agent == "ben"
+    }
+}
+
+struct Fixture {
+    context: ServiceContext,
+    memory: Arc<MemoryStore>,
+    clock: ManualClock,
+    methods: MethodTable,
+    _running: (Arc<dyn Dispatcher>, Arc<Runner>, Arc<dyn Coaching>),
+}
+
+/// Returns the principal of a user. `ben+` is a supervisor who works as `ben`, and `sue@q` is
+/// limited to the queue `q`.
+fn user(name: &str) -> Principal {
+    let mut principal = STAFF.principal(&name[..name.find(['+', '@']).unwrap_or(name.len())]);
+    principal.queues = Vec::from_iter(name.split_once('@').map(|it| it.1.to_owned()));
+    if name.ends_with('+') {
+        principal.set_role(Role::Supervisor);
+    }
+    principal
+}
+
+/// Gives `answer` to the five weighted questions of the default form.
+fn scoring(id: &str, revision: u64, answer: ReviewAnswer) -> v1::ScoreReviewRequest {
+    v1::ScoreReviewRequest {
+        review_id: id.to_owned(),
+        revision,
+        answers: [vec![answer.into(); 5], vec![Yes.into(); 2]].concat(),
+        summary: "Ann was waiting".to_owned(),
+        ..Default::default()
+    }
+}
+
+fn response(appeal: Option<&str>) -> v1::RespondToReviewRequest {
+    v1::RespondToReviewRequest {
+        review_id: ID.to_owned(),
+        appeal: appeal.map(str::to_owned),
+        ..Default::default()
+    }
+}
+
+impl Fixture {
+    fn start() -> Self {
+        let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+        clock.advance_ms(DAY_MS);
+        env.clock = Arc::new(clock.clone());
+        let (context, memory) = testing::context(env, config::Config::default());
+        let (coaching, mut registry) = (Arc::new(FakeCoaching) as _, Registry::default());
+        context.links.coaching.set(&coaching);
+        crate::register(&context, &mut registry, Arc::new(STAFF));
+        let engine = testing::serve_api(&context, Handlers::new(&[engine]), ());
+        let runner = Runner::start(&context, registry.workers, registry.timers);
+        Self {
+            context,
+            memory,
+            clock,
+            methods: registry.methods,
+            _running: (engine, runner, coaching),
+        }
+    }
+
+    async fn call<R: Rpc>(&self, name: &str, mut request: R) -> Result<R::Response, ErrorReason> {
+        if let Some(id) = request.request_id_mut() {
+            *id = self.context.env.random.uuid();
+        }
+        let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
+            panic!("services run on the edge");
+        };
+        let call = ForwardCall {
+            principal: Some(Box::new(user(name))),
+            ..ForwardCall::new(&request)
+        };
+        decode_response(handlers.call(&call).await).map_err(|refused| refused.reason())
+    }
+
+    async fn refusal<R: Rpc>(&self, name: &str, request: R) -> ErrorReason {
+        self.call(name, request).await.err().unwrap()
+    }
+
+    async fn create(&self, id: &str, calibration: bool) -> Result<String, ErrorReason> {
+        let request = v1::CreateReviewRequest {
+            conversation_id: id.to_owned(),
+            calibration,
+            ..Default::default()
+        };
+        Ok(self.call("sue", request).await?.review_id)
+    }
+
+    async fn submit(&self, id: &str, answer: ReviewAnswer) {
+        self.create(id, false).await.unwrap();
+        self.call("sue", scoring(id, 1, answer)).await.unwrap();
+    }
+
+    async fn get(&self, name: &str, id: &str) -> Result<v1::GetReviewResponse, ErrorReason> {
+        let review_id = id.to_owned();
+        self.call(name, v1::GetReviewRequest { review_id }).await
+    }
+
+    async fn review(&self, name: &str, id: &str) -> QualityReview {
+        self.get(name, id).await.unwrap().review.unwrap()
+    }
+
+    async fn list(&self, name: &str) -> Vec<QualityReview> {
+        let (mut request, mut all) = (v1::ListReviewsRequest::default(), Vec::new());
+        loop {
+            let page = self.call(name, request.clone()).await.unwrap();
+            all.extend(page.reviews);
+            if page.next_page_token.is_empty() {
+                return all;
+            }
+            request.page_token = page.next_page_token;
+        }
+    }
+
+    async fn configure(&self, change: fn(&mut QualitySettings)) {
+        let read = self.call("root", v1::GetQualitySettingsRequest {});
+        let mut read = read.await.unwrap();
+        change(read.settings.as_mut().unwrap());
+        let request = v1::SetQualitySettingsRequest {
+            request_id: String::new(),
+            settings: read.settings,
+            revision: read.revision,
+        };
+        let limited = self.refusal("sue@support", request.clone()).await;
+        assert_eq!(limited, ErrorReason::PermissionDenied);
+        self.call("root", request).await.unwrap();
+    }
+
+    /// Appends an event about a conversation of `ada`, unless `facts` name another agent.
+    fn emit(&self, kind: &str, (cell, number): (usize, u32), facts: &[(&str, &str)]) {
+        let data = facts.iter().chain(&[("agent", "ada")]);
+        let event = Event {
+            kind: kind.to_owned(),
+            subject: format!("c{cell}-{number}"),
+            data: (data.map(|(name, value)| (name.to_string(), value.to_string()))).collect(),
+            ..Event::default()
+        };
+        self.memory.groups[cell].append_event(event, self.clock.now_ms());
+    }
+
+    /// Advances the clock, and lets the worker and the retention run.
+    async fn pass(&self, ms: u64) {
+        self.clock.advance_ms(ms);
+        tokio::time::sleep(Duration::from_secs(2)).await;
+    }
+
+    async fn scores(&self) -> Vec<(String, f64)> {
+        let link = self.context.links.quality.get().unwrap();
+        link.agent_scores(0..u64::MAX).await.unwrap().rows
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn appeal_is_decided_by_another_reviewer_and_replaces_the_score() {
+    let it = Fixture::start();
+    it.submit(ID, No).await;
+    it.submit("c2-1", Partly).await;
+    assert_eq!(it.scores().await, [("ada".to_owned(), 0.25)]);
+    let stranger = it.refusal("tom", response(None)).await;
+    assert_eq!(stranger, ErrorReason::PermissionDenied);
+    it.call("ada", response(Some("Unfair"))).await.unwrap();
+    let same = it.refusal("sue", scoring(ID, 3, Yes)).await;
+    assert_eq!(same, ErrorReason::PermissionDenied);
+
+    let mut decision = scoring(ID, 3, Yes);
+    decision.draft = true;
+    it.call("tom", decision).await.unwrap();
+    assert_eq!(it.review("ada", ID).await.evaluations.len(), 1);
+    it.call("tom", scoring(ID, 4, Yes)).await.unwrap();
+    let decided = it.review("ada", ID).await;
+    assert_eq!(decided.state(), ReviewState::Decided);
+    assert_eq!(decided.evaluations[1].reviewer_name, "TOM");
+    assert_eq!(it.scores().await, [("ada".to_owned(), 0.75)]);
+    let again = it.refusal("ada", response(Some("More"))).await;
+    assert_eq!(again, ErrorReason::NotAllowed);
+    let records = it.memory.groups[1].records();
+    let kinds = Vec::from_iter(records.events_after(0).map(|it| it.event.kind.clone()));
+    assert_eq!(
+        kinds,
+        ["review.submitted", "review.appealed", "review.decided"]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_the_deadline_an_agent_can_only_acknowledge() {
+    let it = Fixture::start();
+    it.submit(ID, No).await;
+    it.pass(7 * DAY_MS).await;
+    let late = it.refusal("ada", response(Some("Unfair"))).await;
+    assert_eq!(late, ErrorReason::NotAllowed);
+    it.call("ada", response(None)).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn review_and_transcript_reach_only_its_agent_and_supervisors_within_their_limits() {
+    let it = Fixture::start();
+    it.create(ID, false).await.unwrap();
+    let transcript = v1::GetReviewTranscriptRequest {
+        review_id: ID.to_owned(),
+        ..Default::default()
+    };
+    for is_submitted in [false, true] {
+        for (name, expected) in [
+            ("ada", is_submitted),
+            ("ada+", is_submitted),
+            ("ben", false),
+            ("sue@sales", false),
+            ("sue@support", true),
+        ] {
+            let seen = [
+                it.get(name, ID).await.is_ok(),
+                it.call(name, transcript.clone()).await.is_ok(),
+                !it.list(name).await.is_empty(),
+            ];
+            assert_eq!(seen, [expected; 3], "{name}");
+        }
+        it.call("sue", scoring(ID, 1, No)).await.ok();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn participants_cannot_review_and_live_conversations_are_refused() {
+    let it = Fixture::start();
+    it.create(ID, false).await.unwrap();
+    let earlier_agent = it.refusal("ben+", scoring(ID, 1, Yes)).await;
+    assert_eq!(earlier_agent, ErrorReason::PermissionDenied);
+    let last_agent = it.refusal("ada+", scoring(ID, 1, Yes)).await;
+    assert_eq!(last_agent, ErrorReason::NotFound);
+    let live = it.create("c1-999", false).await;
+    assert_eq!(live, Err(ErrorReason::NotAllowed));
+}
+
+#[tokio::test(start_paused = true)]
+async fn second_editor_gets_a_conflict_and_comments_need_a_message() {
+    let it = Fixture::start();
+    it.create(ID, false).await.unwrap();
+    let mut draft = scoring(ID, 1, ReviewAnswer::Unspecified);
+    draft.draft = true;
+    let text = "Too short".to_owned();
+    draft.comments = vec![v1::ReviewComment { sequence: 3, text }];
+    let misplaced = it.refusal("sue", draft.clone()).await;
+    assert_eq!(misplaced, ErrorReason::FieldInvalid);
+    draft.comments[0].sequence = 2;
+    assert_eq!(it.call("sue", draft).await.unwrap().revision, 2);
+    let stale = it.refusal("tom", scoring(ID, 1, Yes)).await;
+    assert_eq!(stale, ErrorReason::Conflict);
+}
+
+#[tokio::test(start_paused = true)]
+async fn calibration_is_blind_and_does_not_count() {
+    let it = Fixture::start();
+    let id = &it.create(ID, true).await.unwrap();
+    it.call("sue", scoring(id, 0, Yes)).await.unwrap();
+    let blind = it.review("tom", id).await.evaluations.remove(0);
+    assert_eq!((blind.answers.len(), blind.score), (0, None));
+    it.call("tom", scoring(id, 0, Partly)).await.unwrap();
+    let spreads = async |name| it.get(name, id).await.unwrap().spreads;
+    assert_eq!(spreads("tom").await, [0.5, 0.5, 0.5, 0.5, 0.5, 0.0, 0.0]);
+    assert_eq!(spreads("root").await, [0.0; 7]);
+    let revised = it.refusal("tom", scoring(id, 0, Yes)).await;
+    assert_eq!(revised, ErrorReason::NotAllowed);
+
+    let close = v1::CloseReviewRequest {
+        request_id: String::new(),
+        review_id: id.clone(),
+        revision: 3,
+    };
+    it.call("root", close).await.unwrap();
+    assert_eq!(spreads("root").await[0], 0.5);
+    assert_eq!(it.get("ada", id).await, Err(ErrorReason::NotFound));
+    assert_eq!(it.scores().await, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn review_keeps_its_version_of_the_form() {
+    let it = Fixture::start();
+    it.create(ID, false).await.unwrap();
+    it.configure(|it| it.forms[0].questions.truncate(2)).await;
+    it.configure(|it| it.appeal_days = 3).await;
+    it.create("c1-8", false).await.unwrap();
+    for (id, expected) in [(ID, (1, 7)), ("c1-8", (2, 2))] {
+        let form = it.review("sue", id).await.form.unwrap();
+        assert_eq!((form.version, form.questions.len()), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rules_sample_each_conversation_once_and_untouched_samples_expire() {
+    let it = Fixture::start();
+    it.configure(|it| (it.random_percent, it.new_agent_percent) = (0, 100))
+        .await;
+    let (done, long) = ("conversation.completed", ("waitMs", "600000"));
+    it.emit(done, (1, 1), &[long]);
+    it.emit(done, (1, 1), &[long]);
+    it.emit(done, (1, 2), &[("agent", "ben")]);
+    it.emit("survey.scored", (1, 3), &[("score", "2")]);
+    it.emit("survey.scored", (1, 4), &[("score", "3")]);
+    it.emit(done, (1, 5), &[long, ("asynchronous", "true")]);
+    it.emit(done, (1, 6), &[long, ("synthetic", "true")]);
+    it.emit(done, (1, 7), &[long, ("agent", "")]);
+    it.pass(0).await;
+    let reasons = Vec::from_iter(it.list("sue").await.iter().map(QualityReview::reason));
+    use ReviewReason::{LongWait, LowCsat, NewAgent};
+    assert_eq!(reasons, [LowCsat, NewAgent, LongWait]);
+    it.call("sue", scoring("c1-1", 1, Yes)).await.unwrap();
+    it.pass(14 * DAY_MS).await;
+    assert_eq!(it.list("sue").await.len(), 1);
+    it.pass(400 * DAY_MS).await;
+    assert_eq!(it.list("sue").await, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn random_sample_takes_its_share_and_leaves_half_of_the_backlog() {
+    let it = Fixture::start();
+    it.configure(|it| (it.random_percent, it.backlog_max) = (20, 240))
+        .await;
+    for (cell, count) in [(1, 1_500), (2, 300)] {
+        (1..=count).for_each(|number| it.emit("conversation.completed", (cell, number), &[]));
+    }
+    it.emit("survey.scored", (1, 2_000), &[("score", "1")]);
+    it.pass(0).await;
+    let all = it.list("sue").await;
+    let count = |cell| {
+        all.iter()
+            .filter(|it| it.review_id.starts_with(cell))
+            .count()
+    };
+    assert_eq!(count("c1"), 121);
+    assert!((40..80).contains(&count("c2")), "{}", count("c2"));
+    assert!(all.is_sorted_by(|a, b| a.position() > b.position()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn list_names_a_site_that_does_not_respond() {
+    let it = Fixture::start();
+    it.submit(ID, Yes).await;
+    it.memory.groups[2].set_quorum(false);
+    let listed = it.call("sue", v1::ListReviewsRequest::default());
+    let listed = listed.await.unwrap();
+    assert_eq!(listed.reviews.len(), 1);
+    assert_eq!(listed.missing_sites, ["sha"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn submitted_review_leads_to_training() {
+    let it = Fixture::start();
+    it.create(ID, false).await.unwrap();
+    let request = v1::AssignReviewTrainingRequest {
+        review_id: ID.to_owned(),
+        ..Default::default()
+    };
+    let early = it.refusal("sue", request.clone()).await;
+    assert_eq!(early, ErrorReason::NotAllowed);
+    it.submit(ID, No).await;
+    it.call("sue", request).await.unwrap();
+    let training_id = it.review("ada", ID).await.training_id;
+    assert_eq!(training_id, "review-c1-7 for ada");
+}
+
+#[tokio::test(start_paused = true)]
+async fn reviews_are_exported_and_erased_with_their_customer() {
+    let it = Fixture::start();
+    it.submit(ID, Yes).await;
+    it.create(ID, true).await.unwrap();
+    it.emit("survey.scored", (2, 1), &[("score", "1")]);
+    it.pass(0).await;
+    let (account, customer) = ("web".to_owned(), "ann".to_owned());
+    let subject = DataSubject {
+        identity: Address { account, customer },
+        conversation_ids: vec!["c2-1".to_owned()],
+    };
+    let link = it.context.links.personal_data.lock()[0].upgrade().unwrap();
+    let exported = link.export(&subject).await.unwrap();
+    assert_eq!(exported[0].1["feedback"][0]["summary"], "Ann was waiting");
+    link.erase(&subject).await.unwrap();
+    assert_eq!(link.export(&subject).await.unwrap(), []);
+    assert_eq!(it.list("sue").await, []);
+}

@@ -1,0 +1,141 @@
+//! Posts a region's holding message to a customer who has waited long enough in a live conversation.
+//!
+//! Invariant: a conversation has one check, and its notice has a fixed idempotency key. The message
+//! is therefore posted at most once, even if the timer fires again after a failover.
+
+use std::sync::Arc;
+
+use proto_api::v1::{
+    ConversationState, ErrorReason, GetConversationRequest, PostNoticeRequest, Refusal,
+};
+use records::Record;
+use service_kit::{Entity, FeedEvent, Snapshot, Stored, Timer, Transaction, Worker};
+
+use crate::stored::HoldingCheck;
+use crate::v1::RegionProfile;
+use crate::{Service, model};
+
+/// The shortest time between two checks of one conversation, in milliseconds.
+const CHECK_INTERVAL_MS_MIN: u64 = 1_000;
+
+impl Entity for HoldingCheck {
+    const KIND: &'static str = "holding_check";
+
+    fn id(&self) -> String {
+        self.conversation_id.clone()
+    }
+
+    fn due_at_ms(&self) -> u64 {
+        self.due_wall_ms
+    }
+}
+
+/// The worker that schedules the checks, and the timer that runs them.
+pub(crate) struct Holding(pub(crate) Arc<Service>);
+
+impl Holding {
+    /// Returns the profile and the wait in milliseconds, if an account's region posts the message.
+    fn rule(&self, account: &str) -> Result<Option<(RegionProfile, u64)>, Refusal> {
+        let found = self.0.of_account(account)?;
+        let found = found.map(|(it, times)| (it, u64::from(times.holding_after_s) * 1_000));
+        Ok(found.filter(|(profile, after_ms)| profile.posts_holding_message && *after_ms > 0))
+    }
+
+    /// Posts the message if it is due. Returns the delay until the next check, if one is needed.
+    async fn check(&self, id: &str) -> Result<Option<u64>, Refusal> {
+        let (api, conversation_id) = (&self.0.context.api, id.to_owned());
+        let read = GetConversationRequest { conversation_id };
+        let found = api.call_as_system(&read).await?.conversation;
+        let found = found.unwrap_or_default();
+        let Some((profile, after_ms)) = self.rule(&found.account)? else {
+            return Ok(None);
+        };
+        match found.state() {
+            // The customer has asked for a callback.
+            _ if found.asynchronous => return Ok(None),
+            // Time with a bot is not waiting.
+            ConversationState::Bot => return Ok(Some(after_ms)),
+            // An agent may be about to answer.
+            ConversationState::Offered => return Ok(Some(CHECK_INTERVAL_MS_MIN)),
+            ConversationState::Queued => {}
+            _ => return Ok(None),
+        }
+        if found.waited_ms < after_ms {
+            return Ok(Some(after_ms - found.waited_ms));
+        }
+        if let Some(text) = model::holding_message(&profile, &found.language) {
+            let notice = PostNoticeRequest {
+                conversation_id: read.conversation_id,
+                request_id: "holding-message".to_owned(),
+                text: text.to_owned(),
+            };
+            api.call_as_system(&notice).await?;
+        }
+        Ok(None)
+    }
+}
+
+/// Returns true if the same call may succeed later.
+fn is_transient(refused: &Refusal) -> bool {
+    use ErrorReason::{NodeUnreachable, OutcomeUnknown, QuorumLost};
+    refused.retry_after_ms > 0
+        || matches!(
+            refused.reason(),
+            NodeUnreachable | OutcomeUnknown | QuorumLost
+        )
+}
+
+impl Worker for Holding {
+    fn name(&self) -> &'static str {
+        "regions"
+    }
+
+    fn handle(
+        &self,
+        _group: u32,
+        _records: &Snapshot,
+        entry: &FeedEvent,
+        writes: &mut Transaction,
+    ) -> Result<(), Refusal> {
+        let event = &entry.event;
+        let fact = |name: &str| {
+            let found = event.data.iter().find(|fact| fact.0 == name);
+            found.map_or("", |fact| fact.1.as_str())
+        };
+        let is_live = || fact("asynchronous") != "true" && fact("synthetic") != "true";
+        if event.kind == "conversation.opened"
+            && is_live()
+            && let Some((_, after_ms)) = self.rule(fact("account"))?
+        {
+            writes.overwrite(&HoldingCheck {
+                conversation_id: event.subject.clone(),
+                due_wall_ms: entry.wall_ms + after_ms,
+            });
+        }
+        Ok(())
+    }
+}
+
+#[async_trait::async_trait]
+impl Timer for Holding {
+    fn kind(&self) -> &'static str {
+        HoldingCheck::KIND
+    }
+
+    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
+        let (due, mut writes) = (Stored::<HoldingCheck>::decode(due)?, Transaction::default());
+        let id = &due.value.conversation_id;
+        match self.check(id).await {
+            Err(refused) if is_transient(&refused) => return Err(refused),
+            Ok(Some(delay_ms)) => {
+                let next = HoldingCheck {
+                    conversation_id: id.clone(),
+                    due_wall_ms: self.0.now_ms() + delay_ms.max(CHECK_INTERVAL_MS_MIN),
+                };
+                writes.update(&due, &next)
+            }
+            _ => writes.require_unchanged(&due).delete::<HoldingCheck>(id),
+        };
+        self.0.context.store.commit(cell, writes).await.map(drop)
+    }
+}

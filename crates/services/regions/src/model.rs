@@ -1,0 +1,138 @@
+//! Validates profiles, estimates patience, and derives a region's waiting times from it.
+//!
+//! Patience is taken to be exponentially distributed, as in Erlang A.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use jiff::Timestamp;
+use jiff::civil::Date;
+use jiff::tz::TimeZone;
+use proto_api::v1::Refusal;
+use requests::errors::field_invalid;
+use requests::validate;
+use service_kit::RegionWaits;
+
+use crate::v1::{PatienceEstimate, RegionProfile, RegionTimes};
+
+/// The fewest abandonments that give an estimate. Its relative standard error is then 18%.
+const ABANDONED_MIN: u64 = 30;
+const TIME_S_MAX: u32 = 3_600;
+const HOLIDAYS_MAX: usize = 400;
+const MESSAGES_MAX: usize = 20;
+
+/// Estimates each region's mean patience as its total wait divided by its abandonments.
+///
+/// This is the maximum-likelihood estimate when the waits of answered customers are censored
+/// observations of their patience (Brown et al., 2005).
+pub(crate) fn estimate(waits: &[RegionWaits]) -> BTreeMap<String, PatienceEstimate> {
+    let mut totals = BTreeMap::<&str, (PatienceEstimate, u64)>::new();
+    for row in waits {
+        let (estimate, wait_ms) = totals.entry(&row.region).or_default();
+        estimate.offered += row.offered;
+        estimate.abandoned += row.abandoned;
+        *wait_ms += row.wait_ms;
+    }
+    let finish = |(region, (mut it, wait_ms)): (&str, (PatienceEstimate, u64))| {
+        let is_known = it.abandoned >= ABANDONED_MIN && wait_ms > 0;
+        it.patience_s = is_known.then(|| wait_ms as f64 / 1_000.0 / it.abandoned as f64);
+        (region.to_owned(), it)
+    };
+    totals.into_iter().map(finish).collect()
+}
+
+/// Returns the times that apply. Without an override, each is the wait by which a share `p` of the
+/// customers would have left, `-patience * ln(1 - p)`, within bounds.
+pub(crate) fn times(profile: &RegionProfile, patience_s: Option<f64>) -> RegionTimes {
+    let time = |override_s: u32, share: f64, [min_s, max_s]: [f64; 2]| match patience_s {
+        Some(patience_s) if override_s == 0 => {
+            let wait_s = -patience_s * (1.0 - share).ln();
+            wait_s.clamp(min_s, max_s).round() as u32
+        }
+        _ => override_s,
+    };
+    let overrides = profile.overrides.unwrap_or_default();
+    RegionTimes {
+        answer_within_s: time(overrides.answer_within_s, 0.05, [10.0, 120.0]),
+        holding_after_s: time(overrides.holding_after_s, 0.10, [15.0, 300.0]),
+        callback_after_s: time(overrides.callback_after_s, 0.25, [30.0, 900.0]),
+    }
+}
+
+/// Returns the name of the holiday at `wall_ms` in the region's time zone, if there is one.
+pub(crate) fn holiday(profile: &RegionProfile, wall_ms: u64) -> Option<&str> {
+    let now = Timestamp::from_millisecond(wall_ms.try_into().ok()?).ok()?;
+    let today = now.in_tz(&profile.time_zone).ok()?.date().to_string();
+    let found = profile.holidays.iter().find(|it| it.date == today)?;
+    Some(&found.name)
+}
+
+/// Returns the holding message for a language tag: an exact match, or else one with the same
+/// primary language, or else the first.
+pub(crate) fn holding_message<'a>(profile: &'a RegionProfile, tag: &str) -> Option<&'a str> {
+    let primary = |tag: &str| tag.split(['-', '_']).next().map(str::to_ascii_lowercase);
+    let messages = || profile.holding_messages.iter();
+    let found = (messages().find(|it| it.language.eq_ignore_ascii_case(tag)))
+        .or_else(|| messages().find(|it| primary(&it.language) == primary(tag)))
+        .or_else(|| messages().next())?;
+    Some(&found.text)
+}
+
+/// Validates a profile, and returns it with its holidays sorted.
+pub(crate) fn validated(mut profile: RegionProfile) -> Result<RegionProfile, Refusal> {
+    required("profile.name", &profile.name, 100)?;
+    validate::max_bytes("profile.form_of_address", &profile.form_of_address, 500)?;
+    // Browsers do not know the fallback zone `Etc/Unknown`.
+    if !TimeZone::get(&profile.time_zone).is_ok_and(|zone| !zone.is_unknown()) {
+        let problem = "must be an IANA time zone, such as Europe/Berlin";
+        return Err(field_invalid("profile.time_zone", problem));
+    }
+    let dates = profile.holidays.iter().map(|it| it.date.clone());
+    distinct("profile.holidays", dates, HOLIDAYS_MAX)?;
+    for it in &profile.holidays {
+        if !(it.date.parse::<Date>()).is_ok_and(|date| date.to_string() == it.date) {
+            let problem = "must be a date such as 2027-02-06";
+            return Err(field_invalid("profile.holidays.date", problem));
+        }
+        required("profile.holidays.name", &it.name, 100)?;
+    }
+    let (field, messages) = ("profile.holding_messages", &profile.holding_messages);
+    for it in messages {
+        validate::name("profile.holding_messages.language", &it.language)?;
+        required("profile.holding_messages.text", &it.text, 1_000)?;
+    }
+    let languages = messages.iter().map(|it| it.language.to_ascii_lowercase());
+    distinct(field, languages, MESSAGES_MAX)?;
+    if profile.posts_holding_message && messages.is_empty() {
+        return Err(field_invalid(field, "needs a message to post"));
+    }
+    let it = profile.overrides.unwrap_or_default();
+    let overrides = [it.answer_within_s, it.holding_after_s, it.callback_after_s];
+    if overrides.iter().any(|time_s| *time_s > TIME_S_MAX) {
+        let problem = format!("must be at most {TIME_S_MAX} seconds");
+        return Err(field_invalid("profile.overrides", problem));
+    }
+    profile.holidays.sort_by(|a, b| a.date.cmp(&b.date));
+    Ok(profile)
+}
+
+fn required(field: &'static str, text: &str, bytes_max: usize) -> Result<(), Refusal> {
+    match text.trim().is_empty() {
+        true => Err(field_invalid(field, "must not be blank")),
+        false => validate::max_bytes(field, text, bytes_max),
+    }
+}
+
+fn distinct(
+    field: &str,
+    keys: impl ExactSizeIterator<Item = String>,
+    max: usize,
+) -> Result<(), Refusal> {
+    let count = keys.len();
+    if count > max {
+        return Err(field_invalid(field, format!("may have {max} entries")));
+    }
+    match keys.collect::<BTreeSet<_>>().len() == count {
+        true => Ok(()),
+        false => Err(field_invalid(field, "has a duplicate entry")),
+    }
+}

@@ -1,0 +1,108 @@
+//! Refreshes the regions' patience estimates from the history of conversations.
+
+use std::sync::Arc;
+
+use proto_api::v1::Refusal;
+use proto_internal::raft::v1::ForwardCall;
+use records::Record;
+use requests::methods::Handlers;
+use service_kit::{CONTROL_GROUP, Entity, Stored, Timer, Transaction};
+
+use crate::stored::{Estimates, RegionEstimate};
+use crate::{Service, model, v1};
+
+pub(crate) const ESTIMATES_ID: &str = "all";
+pub(crate) const REFRESH_INTERVAL_MS: u64 = 3_600_000;
+const RETRY_INTERVAL_MS: u64 = 60_000;
+/// The history that an estimate covers. Whole weeks give every weekday the same weight.
+const WINDOW_MS: u64 = 28 * 86_400_000;
+
+impl Entity for Estimates {
+    const KIND: &'static str = "patience_estimates";
+
+    fn id(&self) -> String {
+        ESTIMATES_ID.to_owned()
+    }
+
+    fn due_at_ms(&self) -> u64 {
+        self.due_wall_ms
+    }
+}
+
+impl Estimates {
+    pub(crate) fn of(&self, region: &str) -> Option<v1::PatienceEstimate> {
+        self.regions.iter().find(|it| it.region == region)?.estimate
+    }
+}
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
+    handlers.add::<v1::EstimatePatienceRequest>(|service, request, call| {
+        Box::pin(estimate_now(service, request, call))
+    });
+}
+
+/// Returns new estimates. While a site is missing, a region without enough data keeps its old one.
+async fn estimate(service: &Service, old: Option<&Estimates>) -> Result<Estimates, Refusal> {
+    let (history, now_ms) = (service.context.links.history.get()?, service.now_ms());
+    let window = now_ms.saturating_sub(WINDOW_MS)..now_ms;
+    let waits = history.waits(window).await?;
+    let mut regions = model::estimate(&waits.rows);
+    let kept = old.filter(|_| !waits.missing_sites.is_empty());
+    for old in kept.iter().flat_map(|it| &it.regions) {
+        let new = regions.entry(old.region.clone()).or_default();
+        if new.patience_s.is_none() {
+            *new = old.estimate.unwrap_or_default();
+        }
+    }
+    let entry = |(region, estimate)| RegionEstimate {
+        region,
+        estimate: Some(estimate),
+    };
+    Ok(Estimates {
+        regions: regions.into_iter().map(entry).collect(),
+        estimated_wall_ms: now_ms,
+        due_wall_ms: now_ms + REFRESH_INTERVAL_MS,
+        has_sample: waits.has_sample || kept.is_some_and(|it| it.has_sample),
+        missing_sites: waits.missing_sites,
+    })
+}
+
+async fn estimate_now(
+    service: &Service,
+    request: &v1::EstimatePatienceRequest,
+    call: &ForwardCall,
+) -> Result<v1::EstimatePatienceResponse, Refusal> {
+    let store = &service.context.store;
+    let rule = || async {
+        let read = store.get::<Estimates>(CONTROL_GROUP, ESTIMATES_ID).await?;
+        let estimates = estimate(service, read.as_ref().map(|it| &it.value)).await?;
+        let mut writes = Transaction::default();
+        writes.create_or_update(read.as_ref(), &estimates);
+        let estimated_wall_ms = estimates.estimated_wall_ms;
+        Ok((writes, v1::EstimatePatienceResponse { estimated_wall_ms }))
+    };
+    (store.write(call, (CONTROL_GROUP, &request.request_id), rule)).await
+}
+
+/// The timer that repeats the estimate.
+pub(crate) struct Refresh(pub(crate) Arc<Service>);
+
+#[async_trait::async_trait]
+impl Timer for Refresh {
+    fn kind(&self) -> &'static str {
+        Estimates::KIND
+    }
+
+    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
+        let (service, due) = (&self.0, Stored::<Estimates>::decode(due)?);
+        let result = estimate(service, Some(&due.value)).await;
+        let postponed = Estimates {
+            due_wall_ms: service.now_ms() + RETRY_INTERVAL_MS,
+            ..due.value.clone()
+        };
+        let mut writes = Transaction::default();
+        writes.update(&due, result.as_ref().unwrap_or(&postponed));
+        service.context.store.commit(group, writes).await?;
+        result.map(drop)
+    }
+}

@@ -1,0 +1,225 @@
+//! Stores the regions' profiles, and describes regions to staff and to other services.
+
+use std::collections::BTreeMap;
+use std::future::ready;
+use std::sync::Arc;
+
+use proto_api::v1::{ErrorReason, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{field_invalid, no_routing_config, not_found, refusal};
+use requests::methods::Handlers;
+use requests::validate;
+use service_kit::{CONTROL_GROUP, Entity, Order, RegionFacts, Regions, Scan, Stored, Transaction};
+use types::ids::AccountId;
+use types::routing_config::RoutingConfig;
+
+use crate::patience::ESTIMATES_ID;
+use crate::stored::{Estimates, Profile};
+use crate::v1::{self, CustomerRegion, RegionProfile, RegionTimes};
+use crate::{Service, model};
+
+impl Entity for Profile {
+    const KIND: &'static str = "region_profile";
+
+    fn id(&self) -> String {
+        self.region.clone()
+    }
+}
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
+    handlers.add::<v1::ListRegionsRequest>(|service, _, call| Box::pin(list(service, call)));
+    handlers
+        .add::<v1::SetRegionProfileRequest>(|it, request, call| Box::pin(set(it, request, call)));
+    handlers.add::<v1::DeleteRegionProfileRequest>(|service, request, call| {
+        Box::pin(delete(service, request, call))
+    });
+    handlers.add::<v1::GetRegionCardRequest>(|it, request, _| Box::pin(ready(card(it, request))));
+}
+
+/// Describes every site, and every region whose profile has outlived its site.
+fn describe(
+    config: &RoutingConfig,
+    profiles: Vec<Stored<Profile>>,
+    estimates: &Estimates,
+) -> Vec<CustomerRegion> {
+    let mut all = BTreeMap::new();
+    for (id, site) in &config.sites {
+        let profile = RegionProfile {
+            name: site.display_name.clone(),
+            time_zone: site.time_zone.clone(),
+            ..RegionProfile::default()
+        };
+        all.insert(id.to_string(), (profile, 0));
+    }
+    for Stored { value, revision } in profiles {
+        all.insert(value.region, (value.profile.unwrap_or_default(), revision));
+    }
+    let describe = |(region, (profile, revision)): (String, (RegionProfile, u64))| {
+        let estimate = estimates.of(&region);
+        CustomerRegion {
+            times: Some(model::times(
+                &profile,
+                estimate.and_then(|it| it.patience_s),
+            )),
+            region,
+            profile: Some(profile),
+            revision,
+            estimate,
+        }
+    };
+    all.into_iter().map(describe).collect()
+}
+
+impl Service {
+    fn config(&self) -> Result<Arc<RoutingConfig>, Refusal> {
+        (self.context.cluster.routing_config()).ok_or_else(no_routing_config)
+    }
+
+    /// Returns the profile and the times of an account's region from the local replica, or `None`
+    /// if the account is unknown or its region has no profile.
+    pub(crate) fn of_account(
+        &self,
+        account: &str,
+    ) -> Result<Option<(RegionProfile, RegionTimes)>, Refusal> {
+        let site = || {
+            let (config, id) = (self.config().ok()?, AccountId::new(account).ok()?);
+            Some(config.channel_accounts.get(&id)?.site.to_string())
+        };
+        let local = self.context.store.local_control();
+        let Some(region) = site() else {
+            return Ok(None);
+        };
+        let Some(stored) = local.get::<Profile>(&region)? else {
+            return Ok(None);
+        };
+        let profile = stored.value.profile.unwrap_or_default();
+        let estimates = local.get::<Estimates>(ESTIMATES_ID)?;
+        let patience_s = estimates.and_then(|it| it.value.of(&region)?.patience_s);
+        let times = model::times(&profile, patience_s);
+        Ok(Some((profile, times)))
+    }
+}
+
+async fn list(service: &Service, call: &ForwardCall) -> Result<v1::ListRegionsResponse, Refusal> {
+    let (store, config) = (&service.context.store, service.config()?);
+    let (mut scan, mut profiles) = (Scan::prefix(Profile::KIND, Order::Id, ""), Vec::new());
+    loop {
+        let page = store.scan::<Profile>(CONTROL_GROUP, scan.clone()).await?;
+        profiles.extend(page.items);
+        scan.cursor = page.next_cursor;
+        if scan.cursor.is_empty() {
+            break;
+        }
+    }
+    let estimates = store.get::<Estimates>(CONTROL_GROUP, ESTIMATES_ID).await?;
+    let estimates = estimates.map(|it| it.value).unwrap_or_default();
+    let mut regions = describe(&config, profiles, &estimates);
+    let sites = &service_kit::principal(call)?.sites;
+    regions.retain(|it| sites.is_empty() || sites.contains(&it.region));
+    Ok(v1::ListRegionsResponse {
+        regions,
+        estimated_wall_ms: estimates.estimated_wall_ms,
+        missing_sites: estimates.missing_sites,
+        has_sample: estimates.has_sample,
+    })
+}
+
+async fn set(
+    service: &Service,
+    request: &v1::SetRegionProfileRequest,
+    call: &ForwardCall,
+) -> Result<v1::SetRegionProfileResponse, Refusal> {
+    let (store, region) = (&service.context.store, &request.region);
+    validate::name("region", region)?;
+    if !(service.config()?.sites.keys()).any(|site| site.as_str() == region) {
+        return Err(not_found("site", region));
+    }
+    let given = (request.profile.clone()).ok_or_else(|| field_invalid("profile", "is required"))?;
+    let profile = Profile {
+        region: region.clone(),
+        profile: Some(model::validated(given)?),
+    };
+    let rule = || async {
+        let read = store.get::<Profile>(CONTROL_GROUP, region).await?;
+        if read.as_ref().map_or(0, |read| read.revision) != request.revision {
+            let message = "the region's profile has changed; read it and try again";
+            return Err(refusal(ErrorReason::Conflict, message));
+        }
+        let mut writes = Transaction::default();
+        writes.create_or_update(read.as_ref(), &profile);
+        let estimates = store.get::<Estimates>(CONTROL_GROUP, ESTIMATES_ID).await?;
+        if estimates.is_none() {
+            writes.create(&Estimates {
+                due_wall_ms: service.now_ms(),
+                ..Estimates::default()
+            });
+        }
+        Ok((writes, v1::SetRegionProfileResponse {}))
+    };
+    (store.write(call, (CONTROL_GROUP, &request.request_id), rule)).await
+}
+
+async fn delete(
+    service: &Service,
+    request: &v1::DeleteRegionProfileRequest,
+    call: &ForwardCall,
+) -> Result<v1::DeleteRegionProfileResponse, Refusal> {
+    let (store, region) = (&service.context.store, &request.region);
+    validate::name("region", region)?;
+    let rule = || async {
+        let read = store.get::<Profile>(CONTROL_GROUP, region).await?;
+        let read = read.ok_or_else(|| not_found(Profile::KIND, region))?;
+        let mut writes = Transaction::default();
+        writes.require_unchanged(&read).delete::<Profile>(region);
+        Ok((writes, v1::DeleteRegionProfileResponse {}))
+    };
+    (store.write(call, (CONTROL_GROUP, &request.request_id), rule)).await
+}
+
+fn card(
+    service: &Service,
+    request: &v1::GetRegionCardRequest,
+) -> Result<v1::GetRegionCardResponse, Refusal> {
+    validate::name("account", &request.account)?;
+    let card = service.of_account(&request.account)?.map(|(profile, _)| {
+        let holiday = model::holiday(&profile, service.now_ms());
+        v1::RegionCard {
+            holiday: holiday.unwrap_or_default().to_owned(),
+            name: profile.name,
+            time_zone: profile.time_zone,
+            form_of_address: profile.form_of_address,
+        }
+    });
+    Ok(v1::GetRegionCardResponse { card })
+}
+
+impl Regions for Service {
+    fn list(&self) -> Result<Vec<RegionFacts>, Refusal> {
+        let (local, config) = (self.context.store.local_control(), self.config()?);
+        let estimates = local.get::<Estimates>(ESTIMATES_ID)?;
+        let estimates = estimates.map(|it| it.value).unwrap_or_default();
+        let mut regions = describe(&config, local.all()?, &estimates);
+        regions.retain(|it| it.revision != 0 || it.estimate.is_some());
+        let facts = |it: CustomerRegion| {
+            let (profile, times) = (it.profile.unwrap_or_default(), it.times.unwrap_or_default());
+            let holidays = profile.holidays.into_iter();
+            RegionFacts {
+                region: it.region,
+                time_zone: profile.time_zone,
+                holidays: holidays.map(|it| (it.date, it.name)).collect(),
+                patience_s: it.estimate.and_then(|it| it.patience_s),
+                answer_within_s: (times.answer_within_s > 0).then(|| times.answer_within_s.into()),
+            }
+        };
+        Ok(regions.into_iter().map(facts).collect())
+    }
+
+    fn offers_callback(&self, account: &str, waited_ms: u64) -> bool {
+        // A corrupt record must not break the widget. `ListRegions` reports it.
+        let Ok(Some((profile, times))) = self.of_account(account) else {
+            return false;
+        };
+        let after_ms = u64::from(times.callback_after_s) * 1_000;
+        profile.suggests_callback && after_ms > 0 && waited_ms >= after_ms
+    }
+}

@@ -1,0 +1,158 @@
+//! Runs a scan for every cell, each on a node that has a replica: this one, or else the nearest.
+//!
+//! Invariant: a replica is scanned only once it has reached the revision that the cell's leader
+//! reported, so a result never goes back in time, whichever node computes it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use prost::Message as _;
+use proto_api::v1::Refusal;
+use records::{Key, Query};
+use requests::errors::{message_malformed, not_leader};
+use requests::limits;
+use service_kit::{Entity as _, PEER_PAYLOAD_BYTES_MAX, PeerHandler, group_name};
+use tokio::time::timeout;
+
+use crate::Reporting;
+use crate::calendar::too_many_rows;
+use crate::measures::Sums;
+use crate::stored::{CellRows, CellScan, FactBlock, Row};
+
+/// The name of the peer method.
+pub(crate) const METHOD: &str = "reporting.scan";
+/// How long a replica may take to catch up with its leader.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+/// The limit for one call to another node.
+const PEER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Where the cells are.
+pub trait Placement: Send + Sync {
+    /// Returns the names of the nodes that have a replica of a cell.
+    fn hosts(&self, cell: u32) -> Vec<String>;
+
+    /// Returns the ID of a cell's home site.
+    fn home_site(&self, cell: u32) -> Option<String>;
+}
+
+/// The results of all cells.
+#[derive(Debug, Default)]
+pub(crate) struct Gathered {
+    /// The rows, ordered by position and key. Several cells can have a row with the same ones.
+    pub(crate) rows: Vec<Row>,
+    pub(crate) total: u32,
+    pub(crate) has_sample: bool,
+    pub(crate) missing_sites: BTreeSet<String>,
+}
+
+impl Gathered {
+    /// Returns the sums by slot and key.
+    pub(crate) fn sums(&self) -> BTreeMap<(u64, &str), Sums> {
+        let mut merged = BTreeMap::<_, Sums>::new();
+        for row in &self.rows {
+            merged.entry(row.order()).or_default().add(&row.numbers);
+        }
+        merged
+    }
+}
+
+impl Reporting {
+    /// Scans all cells. Fails only if the result has too many rows.
+    pub(crate) async fn gather(&self, scan: &CellScan) -> Result<Gathered, Refusal> {
+        let (cells, mut all) = (self.cells(), Gathered::default());
+        let ask = |cell: &u32| timeout(limits::CELLS_WAIT, self.scan_cell(*cell, scan.clone()));
+        for (cell, result) in cells.iter().zip(join_all(cells.iter().map(ask)).await) {
+            let Ok(Some(found)) = result else {
+                let site = self.placement.home_site(*cell);
+                (all.missing_sites).insert(site.unwrap_or_else(|| group_name(*cell)));
+                continue;
+            };
+            if found.is_too_large {
+                return Err(too_many_rows());
+            }
+            all.rows.extend(found.rows);
+            all.total = all.total.saturating_add(found.total);
+            all.has_sample |= found.has_sample;
+        }
+        all.rows.sort_by(|a, b| a.order().cmp(&b.order()));
+        Ok(all)
+    }
+
+    async fn scan_cell(&self, cell: u32, mut scan: CellScan) -> Option<CellRows> {
+        let context = &self.context;
+        let nothing = Query::Get(Key::new(FactBlock::KIND, "none"));
+        let latest = context.store.query(cell, nothing, None).await.ok()?;
+        (scan.cell, scan.revision) = (cell, latest.revision);
+        if let Ok(found) = self.scan_here(scan.clone()).await {
+            return Some(found);
+        }
+        let (hosts, mut nodes) = (self.placement.hosts(cell), context.cluster.nodes());
+        nodes.retain(|it| it.is_reachable && it.name != context.node_name);
+        nodes.retain(|it| hosts.contains(&it.name));
+        nodes.sort_by_key(|it| it.site != context.site);
+        for node in nodes {
+            if let Some(found) = self.scan_at(&node.name, scan.clone()).await {
+                return Some(found);
+            }
+        }
+        None
+    }
+
+    /// Reads all pages of a scan from another node.
+    async fn scan_at(&self, node: &str, mut scan: CellScan) -> Option<CellRows> {
+        let mut rows = Vec::new();
+        loop {
+            let request = scan.encode_to_vec().into();
+            let call = self.context.peers.call(node, METHOD, request, PEER_TIMEOUT);
+            let mut page = CellRows::decode(call.await.ok()?).ok()?;
+            scan.limit = scan.limit.saturating_sub(page.rows.len() as u32);
+            scan.after = page.rows.last().cloned();
+            rows.append(&mut page.rows);
+            if !page.has_more || scan.after.is_none() {
+                return Some(CellRows { rows, ..page });
+            }
+        }
+    }
+
+    async fn scan_here(&self, scan: CellScan) -> Result<CellRows, Refusal> {
+        let replica = self.context.store.replica(scan.cell);
+        let replica = replica.ok_or_else(|| not_leader(None))?;
+        let mut revisions = replica.revisions();
+        let caught_up = async {
+            while replica.records().revision() < scan.revision {
+                revisions.changed().await.ok()?;
+            }
+            Some(())
+        };
+        let caught_up = timeout(CATCH_UP_TIMEOUT, caught_up).await.ok().flatten();
+        caught_up.ok_or_else(|| not_leader(None))?;
+        // The job keeps the permit, because it runs to its end even if the caller has left.
+        let permit = self.scans.clone().acquire_owned().await;
+        let (records, now_ms) = (replica.records(), self.now_ms());
+        let job = move || {
+            let _permit = permit;
+            scan.run(&records, now_ms)
+        };
+        self.context.env.compute.run(job).await
+    }
+}
+
+#[async_trait::async_trait]
+impl PeerHandler for Reporting {
+    async fn handle(&self, request: Bytes) -> Result<Bytes, Refusal> {
+        let scan = CellScan::decode(request).map_err(|_| message_malformed())?;
+        let mut found = self.scan_here(scan).await?;
+        // The margins cover the other fields, and each row's tag and length.
+        let mut bytes = 64;
+        let fitting = found.rows.iter().take_while(|row| {
+            bytes += row.encoded_len() + 4;
+            bytes <= PEER_PAYLOAD_BYTES_MAX
+        });
+        let fitting = fitting.count();
+        found.has_more = fitting < found.rows.len();
+        found.rows.truncate(fitting);
+        Ok(found.encode_to_vec().into())
+    }
+}

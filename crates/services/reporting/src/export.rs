@@ -1,0 +1,110 @@
+//! Renders reports as CSV and as plain text.
+
+use spreadsheet::escape_formula;
+use telemetry::printable;
+
+use crate::measures::{MEASURES, Measure};
+use crate::reports::Plan;
+use crate::v1::{ReportGrouping, ReportInterval, ReportLine, ReportUnit, RunReportResponse};
+
+/// The most rows in an email.
+const TEXT_ROWS_MAX: usize = 50;
+
+/// Formats a measure's value for people, such as `1200`, `4:05` or `81.9%`.
+pub fn format_value(unit: ReportUnit, value: f64) -> String {
+    match (unit, value.round() as u64) {
+        (ReportUnit::Ratio, _) => format!("{:.1}%", value * 100.0),
+        (ReportUnit::Seconds, s @ ..3_600) => format!("{}:{:02}", s / 60, s % 60),
+        (ReportUnit::Seconds, s) => format!("{}:{:02}:{:02}", s / 3_600, s / 60 % 60, s % 60),
+        (_, count) => count.to_string(),
+    }
+}
+
+/// Renders the rows as RFC 4180 CSV with a header. It starts with a byte order mark, without which
+/// Excel does not read a file as UTF-8.
+pub(crate) fn csv(plan: &Plan, report: &RunReportResponse) -> String {
+    let mut writer = csv::WriterBuilder::new()
+        .terminator(csv::Terminator::CRLF)
+        .from_writer(Vec::from("\u{feff}"));
+    let group = match plan.group_by {
+        ReportGrouping::Unspecified => None,
+        other => other.as_str_name().rsplit('_').next(),
+    };
+    let heading = |measure: &Measure| match measure.unit {
+        ReportUnit::Seconds => format!("{}_s", measure.id),
+        _ => measure.id.to_owned(),
+    };
+    let header = ["interval".to_owned()].into_iter();
+    let header = header.chain(group.map(str::to_lowercase));
+    // Writing cannot fail, because the output is in memory and all records have the same length.
+    let _ = writer.write_record(header.chain(MEASURES.iter().map(heading)));
+    for row in &report.rows {
+        let interval = match plan.interval {
+            ReportInterval::Unspecified => plan.calendar.describe(&plan.period),
+            _ => row.label.clone(),
+        };
+        let value = |measure: &Measure| match (row.values.get(measure.id), measure.unit) {
+            (None, _) => String::new(),
+            (Some(value), ReportUnit::Ratio) => format!("{value:.4}"),
+            (Some(value), ReportUnit::Seconds) => format!("{value:.1}"),
+            (Some(value), _) => value.to_string(),
+        };
+        let cells = [interval].into_iter();
+        let cells = cells.chain(group.map(|_| escape_formula(&row.key)));
+        let _ = writer.write_record(cells.chain(MEASURES.iter().map(value)));
+    }
+    String::from_utf8_lossy(&writer.into_inner().unwrap_or_default()).into_owned()
+}
+
+/// Renders a report as the text of an email. It has no columns, because mail clients use
+/// proportional fonts.
+pub(crate) fn text(name: &str, plan: &Plan, report: &RunReportResponse, url: &str) -> String {
+    let figures = |row: &ReportLine| {
+        let figure = |it: &Measure| {
+            let format = |value: &f64| format_value(it.unit, *value);
+            let previous = row.previous.get(it.id).map(format);
+            let previous = previous.map_or_else(String::new, |it| format!(" (previously {it})"));
+            Some(format!(
+                "{} {}{previous}",
+                it.name,
+                format(row.values.get(it.id)?)
+            ))
+        };
+        Vec::from_iter(MEASURES.iter().filter_map(figure))
+    };
+    let mut parts = vec![format!("{name}\n{}", plan.calendar.describe(&plan.period))];
+    if !report.missing_sites.is_empty() {
+        let sites = report.missing_sites.join(", ");
+        parts.push(format!(
+            "The figures omit the sites that did not respond: {sites}."
+        ));
+    }
+    if report.has_sample {
+        parts.push("The figures include sample data.".to_owned());
+    }
+    parts.extend(report.total.as_ref().map(|it| figures(it).join("\n")));
+    let is_grouped = plan.group_by != ReportGrouping::Unspecified;
+    let is_divided = is_grouped || plan.interval != ReportInterval::Unspecified;
+    for row in report
+        .rows
+        .iter()
+        .take(TEXT_ROWS_MAX)
+        .filter(|_| is_divided)
+    {
+        let key = match row.key.as_str() {
+            "" if is_grouped => "(none)".to_owned(),
+            key => printable::line(key),
+        };
+        let row = ReportLine {
+            previous: Default::default(),
+            ..row.clone()
+        };
+        let title = format!("{} {key}", row.label);
+        parts.push(format!("{}\n{}", title.trim(), figures(&row).join(", ")));
+    }
+    if let Some(more @ 1..) = report.rows.len().checked_sub(TEXT_ROWS_MAX) {
+        parts.push(format!("Rows that are not shown: {more}."));
+    }
+    parts.push(format!("Charts, details and CSV: {url}"));
+    parts.join("\n\n")
+}

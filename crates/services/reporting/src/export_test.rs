@@ -1,0 +1,22 @@
+//! Tests of the rendering of reports, and of the documentation of the measures.
+
+use crate::export::format_value;
+use crate::measures::MEASURES;
+use crate::v1::ReportUnit;
+
+#[test]
+fn documentation_has_every_definition() {
+    let page = include_str!("../../../../docs/how-to/reports.md");
+    for it in &MEASURES {
+        let row = format!("| {} | `{}` | {} |", it.name, it.id, it.definition);
+        assert!(page.contains(&row), "docs/how-to/reports.md lacks\n{row}");
+    }
+}
+
+#[test]
+fn values_are_formatted_by_unit() {
+    assert_eq!(format_value(ReportUnit::Count, 1200.0), "1200");
+    assert_eq!(format_value(ReportUnit::Ratio, 0.819), "81.9%");
+    assert_eq!(format_value(ReportUnit::Seconds, 244.6), "4:05");
+    assert_eq!(format_value(ReportUnit::Seconds, 3_725.0), "1:02:05");
+}

@@ -1,0 +1,176 @@
+//! The link through which other services read the history.
+
+use std::ops::Range;
+
+use proto_api::v1::Refusal;
+use requests::errors::field_invalid;
+use service_kit::{
+    AgentTotals, HandledConversation, History, HistoryRows, QueueDemand, RegionWaits, StatusPeriod,
+};
+
+use crate::cells::Gathered;
+use crate::measures::{Measure, Sum, Sums};
+use crate::scan::SEPARATOR;
+use crate::stored::{CellScan, NameFilter, Output, Row};
+use crate::v1::ReportGrouping::{self, Agent, Queue, Region};
+use crate::{DAY_MS, MINUTE_MS, RETENTION_DAYS, Reporting};
+
+const HALF_HOUR_MS: u64 = 30 * MINUTE_MS;
+/// The most conversations that `handled` returns from one cell.
+const HANDLED_MAX: u32 = 5_000;
+
+/// Returns a scan with one interval.
+fn scan(wall_ms: &Range<u64>, group_by: &[ReportGrouping]) -> CellScan {
+    CellScan {
+        edges: vec![wall_ms.start, wall_ms.end.max(wall_ms.start)],
+        slots: vec![0],
+        group_by: group_by.iter().copied().map(i32::from).collect(),
+        ..CellScan::default()
+    }
+}
+
+fn only(property: ReportGrouping, name: &str) -> NameFilter {
+    NameFilter {
+        property: property.into(),
+        names: vec![name.to_owned()],
+    }
+}
+
+impl Gathered {
+    fn with<T>(&self, rows: impl IntoIterator<Item = T>) -> HistoryRows<T> {
+        HistoryRows {
+            rows: rows.into_iter().collect(),
+            missing_sites: self.missing_sites.iter().cloned().collect(),
+            has_sample: self.has_sample,
+        }
+    }
+
+    /// Converts the rows of sums in which `counted` is not 0.
+    fn convert<T>(&self, counted: Sum, row: impl Fn(u64, &str, &Sums) -> T) -> HistoryRows<T> {
+        let rows = self.sums().into_iter().filter(|it| it.1[counted] != 0);
+        self.with(rows.map(|((slot, key), sums)| row(slot, key, &sums)))
+    }
+}
+
+#[async_trait::async_trait]
+impl History for Reporting {
+    async fn demand(
+        &self,
+        queue: &str,
+        wall_ms: Range<u64>,
+    ) -> Result<HistoryRows<QueueDemand>, Refusal> {
+        if wall_ms.end.saturating_sub(wall_ms.start) > (RETENTION_DAYS + 1) * DAY_MS {
+            let problem = format!("must span at most {RETENTION_DAYS} days");
+            return Err(field_invalid("period", problem));
+        }
+        let first = wall_ms.start / HALF_HOUR_MS;
+        let starts = (first..wall_ms.end.div_ceil(HALF_HOUR_MS)).map(|it| it * HALF_HOUR_MS);
+        let mut edges = Vec::from_iter(starts.map(|start| start.max(wall_ms.start)));
+        let slots = (0..edges.len() as u32).collect();
+        edges.push(wall_ms.end.max(wall_ms.start));
+        let scan = CellScan {
+            edges,
+            slots,
+            filters: vec![only(Queue, queue)],
+            ..CellScan::default()
+        };
+        let found = self.gather(&scan).await?;
+        Ok(found.convert(Sum::Offered, |slot, _, sums| QueueDemand {
+            queue: queue.to_owned(),
+            start_wall_ms: (first + slot) * HALF_HOUR_MS,
+            offered: sums[Sum::Offered] as u32,
+            answered: sums[Sum::Answered] as u32,
+            handle_ms: sums[Sum::HandleMs],
+        }))
+    }
+
+    async fn waits(&self, wall_ms: Range<u64>) -> Result<HistoryRows<RegionWaits>, Refusal> {
+        let scan = CellScan {
+            omit_asynchronous: true,
+            ..scan(&wall_ms, &[Region, Queue])
+        };
+        let found = self.gather(&scan).await?;
+        Ok(found.convert(Sum::Offered, |_, key, sums| {
+            let (region, queue) = key.split_once(SEPARATOR).unwrap_or_default();
+            RegionWaits {
+                region: region.to_owned(),
+                queue: queue.to_owned(),
+                offered: sums[Sum::Offered],
+                abandoned: sums[Sum::Abandoned],
+                wait_ms: sums[Sum::WaitMs],
+            }
+        }))
+    }
+
+    async fn handled(
+        &self,
+        wall_ms: Range<u64>,
+    ) -> Result<HistoryRows<HandledConversation>, Refusal> {
+        let scan = CellScan {
+            output: Output::Facts.into(),
+            measure: "answered".to_owned(),
+            limit: HANDLED_MAX,
+            omit_sample: true,
+            ..scan(&wall_ms, &[])
+        };
+        let convert = |row: &Row| {
+            let fact = row.fact.unwrap_or_default();
+            HandledConversation {
+                id: row.key.clone(),
+                opened_wall_ms: fact.opened_wall_ms,
+                queue: row.name(Queue),
+                agent: row.name(Agent),
+                wait_ms: fact.wait_ms.into(),
+                score: Some(fact.score).filter(|score| *score != 0),
+            }
+        };
+        let found = self.gather(&scan).await?;
+        Ok(found.with(found.rows.iter().map(convert)))
+    }
+
+    async fn agent_totals(&self, wall_ms: Range<u64>) -> Result<HistoryRows<AgentTotals>, Refusal> {
+        let found = self.gather(&scan(&wall_ms, &[Agent])).await?;
+        let mut totals = found.convert(Sum::Answered, |_, agent, sums| {
+            let value = |id: &str| Measure::find(id)?.value(sums);
+            AgentTotals {
+                agent: agent.to_owned(),
+                handled: sums[Sum::Answered],
+                handle_s: value("aht"),
+                first_reply_s: (sums.quotient(Sum::ReplyMs, Sum::Replied)).map(|ms| ms / 1_000.0),
+                resolution: value("fcr"),
+                csat: value("csat"),
+            }
+        });
+        totals.rows.retain(|it| !it.agent.is_empty());
+        Ok(totals)
+    }
+
+    async fn statuses(
+        &self,
+        agent: Option<&str>,
+        wall_ms: Range<u64>,
+    ) -> Result<HistoryRows<StatusPeriod>, Refusal> {
+        let scan = CellScan {
+            output: Output::Statuses.into(),
+            filters: Vec::from_iter(agent.map(|agent| only(Agent, agent))),
+            ..scan(&wall_ms, &[])
+        };
+        let mut found = self.gather(&scan).await?;
+        found.rows.sort_by(|a, b| a.key.cmp(&b.key));
+        let mut periods = Vec::<StatusPeriod>::new();
+        for row in &found.rows {
+            let [end_ms, is_ready, ..] = row.numbers[..] else {
+                continue;
+            };
+            // Periods overlap if an agent has signed in at another cell before the first noticed.
+            let last = periods.last().filter(|it| it.agent == row.key);
+            let start_ms = row.position.max(last.map_or(0, |it| it.wall_ms.end));
+            periods.extend((start_ms < end_ms).then(|| StatusPeriod {
+                agent: row.key.clone(),
+                wall_ms: start_ms..end_ms,
+                is_ready: is_ready != 0,
+            }));
+        }
+        Ok(found.with(periods))
+    }
+}

@@ -1,0 +1,109 @@
+//! Historical reports about conversations, tickets and agents.
+//!
+//! | Module | Contents |
+//! | --- | --- |
+//! | `facts`, `recorder` | The records in each cell, and the worker that writes them. |
+//! | `measures` | The additive sums, and the definition of each measure. |
+//! | `calendar` | Periods and intervals in a time zone. |
+//! | `scan`, `cells` | The scan of one replica, and the calls that run it for every cell. |
+//! | `reports`, `export` | The RPCs that read, and reports as CSV and as text. |
+//! | `subscriptions` | Delivery by email. |
+//! | `history` | The link through which other services read the history. |
+//! | `sample` | Generated history for demonstrations. |
+//!
+//! Invariant: nothing is aggregated in advance. Every figure is a sum over the same facts, each of
+//! which is in exactly one group and one interval, so totals agree across groupings.
+//!
+//! Invariant: the records contain neither a customer's ID nor the text of a message.
+
+mod calendar;
+#[cfg(test)]
+mod calendar_test;
+mod cells;
+mod export;
+#[cfg(test)]
+mod export_test;
+mod facts;
+mod history;
+mod measures;
+mod recorder;
+mod reports;
+mod sample;
+mod scan;
+#[cfg(test)]
+mod service_test;
+mod subscriptions;
+
+use std::sync::Arc;
+
+use requests::methods::Handlers;
+use service_kit::{Registry, ServiceContext, StaffDirectory};
+use tokio::sync::Semaphore;
+
+pub use cells::Placement;
+pub use export::format_value;
+
+/// The service's public API.
+#[allow(missing_docs, clippy::all, reason = "generated code")]
+pub mod v1 {
+    include!(concat!(env!("OUT_DIR"), "/antiphon.reporting.v1.rs"));
+}
+
+#[allow(clippy::all, reason = "generated code")]
+mod stored {
+    include!(concat!(env!("OUT_DIR"), "/antiphon.reporting.store.v1.rs"));
+}
+
+const MINUTE_MS: u64 = 60_000;
+const HOUR_MS: u64 = 60 * MINUTE_MS;
+const DAY_MS: u64 = 24 * HOUR_MS;
+/// How long history is kept, which is also the longest period of a report.
+const RETENTION_DAYS: u64 = 400;
+/// The number of scans that may occupy a node's compute threads at the same time.
+const SCANS_MAX: usize = 2;
+
+/// The service's state on one node.
+struct Reporting {
+    context: ServiceContext,
+    staff: Arc<dyn StaffDirectory>,
+    placement: Arc<dyn Placement>,
+    scans: Arc<Semaphore>,
+}
+
+/// Adds the service to a node.
+pub fn register(
+    context: &ServiceContext,
+    registry: &mut Registry,
+    staff: Arc<dyn StaffDirectory>,
+    placement: Arc<dyn Placement>,
+) {
+    let service = Arc::new(Reporting {
+        context: context.clone(),
+        staff,
+        placement,
+        scans: Arc::new(Semaphore::new(SCANS_MAX)),
+    });
+    context.links.history.set(&(service.clone() as _));
+    context.peers.serve(cells::METHOD, &(service.clone() as _));
+    registry.workers.push(service.clone());
+    let trimmer = recorder::Trimmer(context.store.clone());
+    registry.timers.push(Arc::new(trimmer));
+    let sender = subscriptions::Sender(service.clone());
+    registry.timers.push(Arc::new(sender));
+    let handlers = Handlers::new(&[reports::declare, subscriptions::declare, sample::declare]);
+    registry.methods.add_schema(&v1::SCHEMA);
+    registry.methods.add_local(handlers, service);
+}
+
+impl Reporting {
+    fn now_ms(&self) -> u64 {
+        self.context.env.clock.now_ms()
+    }
+
+    /// Returns the running cells.
+    fn cells(&self) -> Vec<u32> {
+        let mut cells = self.context.store.groups();
+        cells.retain(|group| *group != service_kit::CONTROL_GROUP);
+        cells
+    }
+}

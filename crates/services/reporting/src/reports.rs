@@ -1,0 +1,333 @@
+//! The RPCs that compute reports: figures, comparisons, rising topics, drill-downs and exports.
+
+use std::collections::BTreeMap;
+use std::future::ready;
+use std::ops::Range;
+use std::sync::Arc;
+
+use futures::future::try_join;
+use proto_api::v1::{Principal, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::field_invalid;
+use requests::methods::Handlers;
+use requests::validate;
+use service_kit::principal;
+
+use crate::calendar::{Calendar, Intervals, ROWS_MAX, too_many_rows};
+use crate::cells::Gathered;
+use crate::facts::describes_agents;
+use crate::measures::{MEASURES, Measure, Sum, Sums};
+use crate::scan::{SKIPPED, UNGROUPED};
+use crate::stored::{CellScan, NameFilter, Output, Row};
+use crate::v1::{self, ReportGrouping, ReportInterval, ReportLine, ReportQuery};
+use crate::{Reporting, export};
+
+const FILTERS_MAX: usize = 16;
+const FILTER_VALUES_MAX: usize = 100;
+const PAGE_SIZE_MAX: u32 = 200;
+const RISING_TOPICS_MAX: usize = 10;
+/// The growth of a rising topic, in standard deviations. Chance exceeds it for about one in 160.
+const RISING_Z_MIN: f64 = 2.5;
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Reporting>>) {
+    handlers.add::<v1::ListReportMeasuresRequest>(|_, _, _| Box::pin(ready(Ok(measures()))));
+    handlers.add::<v1::RunReportRequest>(|service, request, call| {
+        Box::pin(async move {
+            let plan = Plan::of_call(service, request.query.as_ref(), call)?;
+            service.report(&plan, request.compare).await
+        })
+    });
+    handlers.add::<v1::ExportReportRequest>(|service, request, call| {
+        Box::pin(async move {
+            let plan = Plan::of_call(service, request.query.as_ref(), call)?;
+            let report = service.report(&plan, false).await?;
+            Ok(v1::ExportReportResponse {
+                csv: export::csv(&plan, &report),
+                missing_sites: report.missing_sites,
+                has_sample: report.has_sample,
+            })
+        })
+    });
+    handlers.add::<v1::ListRisingTopicsRequest>(|service, request, call| {
+        Box::pin(rising_topics(service, request, call))
+    });
+    handlers.add::<v1::DrillDownReportRequest>(|service, request, call| {
+        Box::pin(drill_down(service, request, call))
+    });
+}
+
+fn measures() -> v1::ListReportMeasuresResponse {
+    let measures = MEASURES.iter().map(|it| v1::ReportMeasure {
+        id: it.id.to_owned(),
+        name: it.name.to_owned(),
+        unit: it.unit.into(),
+        definition: it.definition.to_owned(),
+        direction: it.direction,
+    });
+    let measures = measures.collect();
+    v1::ListReportMeasuresResponse { measures }
+}
+
+/// A valid query, restricted to what its caller may see.
+pub(crate) struct Plan {
+    pub(crate) calendar: Calendar,
+    pub(crate) period: Range<u64>,
+    pub(crate) group_by: ReportGrouping,
+    pub(crate) interval: ReportInterval,
+    filters: Vec<NameFilter>,
+    sites: Vec<String>,
+    now_ms: u64,
+}
+
+impl Plan {
+    fn of_call(
+        service: &Reporting,
+        query: Option<&ReportQuery>,
+        call: &ForwardCall,
+    ) -> Result<Self, Refusal> {
+        let query = query.cloned().unwrap_or_default();
+        Self::new(query, principal(call)?, service.now_ms())
+    }
+
+    pub(crate) fn new(
+        query: ReportQuery,
+        caller: &Principal,
+        now_ms: u64,
+    ) -> Result<Self, Refusal> {
+        let calendar = Calendar::named(&query.time_zone)?;
+        let period = calendar.period(&query, now_ms)?;
+        let unknown = |field: &str| field_invalid(field, "is not a known value");
+        let group_by = (query.group_by.try_into()).map_err(|_| unknown("query.group_by"))?;
+        let interval = (query.interval.try_into()).map_err(|_| unknown("query.interval"))?;
+        let is_valid = |filter: &v1::ReportFilter| {
+            filter.property() != ReportGrouping::Unspecified
+                && (1..=FILTER_VALUES_MAX).contains(&filter.values.len())
+        };
+        if query.filters.len() > FILTERS_MAX || !query.filters.iter().all(is_valid) {
+            let each = format!("each with a property and 1 to {FILTER_VALUES_MAX} values");
+            let problem = format!("must have at most {FILTERS_MAX} filters, {each}");
+            return Err(field_invalid("query.filters", problem));
+        }
+        let mut filters = Vec::new();
+        for v1::ReportFilter { property, values } in query.filters {
+            for value in &values {
+                validate::name_or_empty("query.filters.values", value)?;
+            }
+            let names = values;
+            filters.push(NameFilter { property, names });
+        }
+        filters.extend((!caller.queues.is_empty()).then(|| NameFilter {
+            property: ReportGrouping::Queue.into(),
+            names: caller.queues.clone(),
+        }));
+        Ok(Self {
+            calendar,
+            period,
+            group_by,
+            interval,
+            filters,
+            sites: caller.sites.clone(),
+            now_ms,
+        })
+    }
+
+    fn scan(&self, period: &Range<u64>) -> Result<CellScan, Refusal> {
+        let Intervals { edges, slots } = self.calendar.divide(period, self.interval)?;
+        let is_grouped = self.group_by != ReportGrouping::Unspecified;
+        let has_all_work = (self.filters.iter()).all(|it| describes_agents(it.property));
+        Ok(CellScan {
+            edges,
+            slots,
+            group_by: Vec::from_iter(is_grouped.then_some(self.group_by.into())),
+            filters: self.filters.clone(),
+            sites: self.sites.clone(),
+            with_ready_time: has_all_work,
+            ..CellScan::default()
+        })
+    }
+
+    /// Returns the row for a slot and a key, without its values.
+    fn line(&self, scan: &CellScan, (slot, key): (u64, &str)) -> ReportLine {
+        let is_weekly = self.interval == ReportInterval::HourOfWeek;
+        let edge = |index: u64| scan.edges.get(index as usize).copied().unwrap_or_default();
+        let (from_wall_ms, to_wall_ms) = match is_weekly {
+            true => (self.period.start, self.period.end),
+            false => (edge(slot), edge(slot + 1)),
+        };
+        ReportLine {
+            key: key.to_owned(),
+            from_wall_ms,
+            to_wall_ms,
+            hour_of_week: is_weekly.then_some(slot as u32),
+            label: self.calendar.label(from_wall_ms, slot, self.interval),
+            ..ReportLine::default()
+        }
+    }
+}
+
+fn total(rows: &BTreeMap<(u64, &str), Sums>) -> Sums {
+    let mut total = Sums::default();
+    rows.values().for_each(|sums| total.add(&sums.0));
+    total
+}
+
+impl Reporting {
+    pub(crate) async fn report(
+        &self,
+        plan: &Plan,
+        compare: bool,
+    ) -> Result<v1::RunReportResponse, Refusal> {
+        let scan = plan.scan(&plan.period)?;
+        let earlier = async {
+            match compare {
+                true => {
+                    let period = plan.calendar.previous(&plan.period, plan.now_ms);
+                    self.gather(&plan.scan(&period)?).await
+                }
+                false => Ok(Gathered::default()),
+            }
+        };
+        let (found, earlier) = try_join(self.gather(&scan), earlier).await?;
+        let (mut sums, previous) = (found.sums(), earlier.sums());
+        // Without grouping, a chart needs every interval. With it, a group may have vanished.
+        let intervals = scan.edges.iter().zip(&scan.slots);
+        for (_, slot) in intervals.filter(|it| *it.0 <= plan.now_ms && scan.group_by.is_empty()) {
+            sums.entry(((*slot).into(), "")).or_default();
+        }
+        if plan.interval == ReportInterval::Unspecified {
+            for order in previous.keys() {
+                sums.entry(*order).or_default();
+            }
+        }
+        let rows = sums.iter().filter(|(order, _)| order.1 != UNGROUPED);
+        if rows.clone().count() > ROWS_MAX {
+            return Err(too_many_rows());
+        }
+        let by_agent = matches!(plan.group_by, ReportGrouping::Agent | ReportGrouping::Team);
+        let fill = |line: ReportLine, now: &Sums, before: Sums| {
+            let is_agent = by_agent && !line.key.is_empty();
+            let previous = compare.then(|| before.values(is_agent));
+            ReportLine {
+                values: now.values(is_agent),
+                previous: previous.unwrap_or_default(),
+                ..line
+            }
+        };
+        let rows = rows.map(|(order, now)| {
+            let before = previous.get(order).copied().unwrap_or_default();
+            fill(plan.line(&scan, *order), now, before)
+        });
+        let whole = ReportLine {
+            from_wall_ms: plan.period.start,
+            to_wall_ms: plan.period.end,
+            label: plan.calendar.describe(&plan.period),
+            ..ReportLine::default()
+        };
+        Ok(v1::RunReportResponse {
+            rows: rows.collect(),
+            total: Some(fill(whole, &total(&sums), total(&previous))),
+            missing_sites: Vec::from_iter(&found.missing_sites | &earlier.missing_sites),
+            has_sample: found.has_sample || earlier.has_sample,
+        })
+    }
+}
+
+async fn rising_topics(
+    service: &Reporting,
+    request: &v1::ListRisingTopicsRequest,
+    call: &ForwardCall,
+) -> Result<v1::ListRisingTopicsResponse, Refusal> {
+    let plan = Plan {
+        group_by: ReportGrouping::Topic,
+        interval: ReportInterval::Unspecified,
+        ..Plan::of_call(service, request.query.as_ref(), call)?
+    };
+    let report = service.report(&plan, true).await?;
+    let rows = report.rows.into_iter().filter(|row| !row.key.is_empty());
+    let rising = rows.filter_map(|row| {
+        let (now, before) = (*row.values.get("offered")?, *row.previous.get("offered")?);
+        // The z-score of the difference between two Poisson counts (Przyborowski and Wilenski, 1940).
+        let z = (now - before) / (now + before).max(1.0).sqrt();
+        let topic = v1::RisingTopic {
+            topic: row.key,
+            offered: now as u32,
+            previous_offered: before as u32,
+        };
+        (z >= RISING_Z_MIN).then_some((z, topic))
+    });
+    let mut rising = Vec::from_iter(rising);
+    rising.sort_by(|a, b| b.0.total_cmp(&a.0));
+    rising.truncate(RISING_TOPICS_MAX);
+    Ok(v1::ListRisingTopicsResponse {
+        topics: rising.into_iter().map(|it| it.1).collect(),
+        missing_sites: report.missing_sites,
+        has_sample: report.has_sample,
+    })
+}
+
+async fn drill_down(
+    service: &Reporting,
+    request: &v1::DrillDownReportRequest,
+    call: &ForwardCall,
+) -> Result<v1::DrillDownReportResponse, Refusal> {
+    let mut plan = Plan::of_call(service, request.query.as_ref(), call)?;
+    let problem = "is not the ID of a measure; `antiphon report measures` lists them";
+    Measure::find(&request.measure).ok_or_else(|| field_invalid("measure", problem))?;
+    plan.interval = match request.hour_of_week {
+        None => ReportInterval::Unspecified,
+        Some(..168) => ReportInterval::HourOfWeek,
+        Some(_) => return Err(field_invalid("hour_of_week", "must be less than 168")),
+    };
+    let size = match request.page_size {
+        0 => 50,
+        size => size.min(PAGE_SIZE_MAX),
+    };
+    let mut scan = CellScan {
+        output: Output::Facts.into(),
+        measure: request.measure.clone(),
+        limit: size + 1,
+        after: parse_token(&request.page_token)?,
+        ..plan.scan(&plan.period)?
+    };
+    let is_other = |slot: &&mut u32| request.hour_of_week.is_some_and(|hour| hour != **slot);
+    (scan.slots.iter_mut().filter(is_other)).for_each(|slot| *slot = SKIPPED);
+    let found = service.gather(&scan).await?;
+    let (page, rest) = found.rows.split_at(found.rows.len().min(size as usize));
+    let last = page.last().filter(|_| !rest.is_empty());
+    Ok(v1::DrillDownReportResponse {
+        conversations: page.iter().map(describe).collect(),
+        total: found.total,
+        next_page_token: last.map_or_else(String::new, |it| format!("{}/{}", it.position, it.key)),
+        missing_sites: Vec::from_iter(found.missing_sites),
+    })
+}
+
+fn parse_token(token: &str) -> Result<Option<Row>, Refusal> {
+    validate::name_or_empty("page_token", token)?;
+    let parts = token.split_once('/');
+    match parts.and_then(|(position, key)| Some(Row::new(position.parse().ok()?, key, &[]))) {
+        None if !token.is_empty() => {
+            Err(field_invalid("page_token", "is not from a previous page"))
+        }
+        after => Ok(after),
+    }
+}
+
+fn describe(row: &Row) -> v1::ReportedConversation {
+    let fact = row.fact.unwrap_or_default();
+    let (sums, sample_id) = (Sums::of(&fact), row.key.strip_prefix("sample-"));
+    v1::ReportedConversation {
+        id: row.key.clone(),
+        is_ticket: sample_id.unwrap_or(&row.key).starts_with('T'),
+        is_sample: sample_id.is_some(),
+        opened_wall_ms: fact.opened_wall_ms,
+        queue: row.name(ReportGrouping::Queue),
+        agent: row.name(ReportGrouping::Agent),
+        channel: row.name(ReportGrouping::Channel),
+        topic: row.name(ReportGrouping::Topic),
+        disposition: row.name(ReportGrouping::Disposition),
+        wait_s: sums[Sum::WaitMs] as f64 / 1_000.0,
+        score: fact.score,
+        values: sums.values(false),
+    }
+}

@@ -1,0 +1,559 @@
+//! Tests of `ReportService` and of the `History` link, with events in place of the engine.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use platform::WallClock as _;
+use platform::memory::ManualClock;
+use ports::RecordReplica as _;
+use prost::Message as _;
+use proto_api::rpc::{Rpc, decode_response};
+use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
+use requests::errors::quorum_lost;
+use requests::methods::{Dispatch, MethodTable};
+use service_kit::testing::{self, FixedCluster, FixedStaff, MemoryStore};
+use service_kit::{
+    Address, ChannelInfo, Channels, Entity as _, Event, Registry, Runner, ServiceContext,
+};
+
+use crate::stored::{CellRows, CellScan, FactBlock};
+use crate::v1::{self, ReportGrouping as By, ReportInterval, ReportQuery, RunReportResponse};
+use crate::{DAY_MS, HOUR_MS, MINUTE_MS};
+
+/// Monday, 2026-12-21 at 12:00 UTC.
+const NOW_MS: u64 = 20_808 * DAY_MS + 12 * HOUR_MS;
+const ANSWERED: &str = "queue=travel-en region=fra channel=web queued=true thresholdMs=20000 \
+    definition=4 outcome=answered agent=grace-miller agentSite=iad team=americas";
+const ABANDONED: &str = "queue=city-zh region=sha channel=app queued=true thresholdMs=20000 definition=4 outcome=abandoned";
+
+#[derive(Default)]
+struct World {
+    /// The emails by recipient and idempotency key.
+    sent: Mutex<BTreeMap<(String, String), String>>,
+    is_down: AtomicBool,
+}
+
+#[async_trait::async_trait]
+impl Channels for World {
+    fn info(&self, account: &str) -> Option<ChannelInfo> {
+        Some(ChannelInfo {
+            is_email: account == "mail-de",
+            ..ChannelInfo::default()
+        })
+    }
+
+    async fn send(&self, to: &Address, key: &str, text: &str) -> Result<(), Refusal> {
+        if self.is_down.load(Ordering::Relaxed) && to.customer.starts_with("bob") {
+            return Err(quorum_lost());
+        }
+        let key = (to.customer.clone(), key.to_owned());
+        self.sent.lock().insert(key, text.to_owned());
+        Ok(())
+    }
+
+    async fn reply_at(&self, _: &str, _: &Address) -> Result<(), Refusal> {
+        Ok(())
+    }
+}
+
+impl crate::Placement for World {
+    fn hosts(&self, _: u32) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn home_site(&self, cell: u32) -> Option<String> {
+        Some(if cell == 1 { "fra" } else { "sha" }.to_owned())
+    }
+}
+
+struct Fixture {
+    context: ServiceContext,
+    world: Arc<World>,
+    memory: Arc<MemoryStore>,
+    clock: ManualClock,
+    methods: MethodTable,
+    caller: Principal,
+}
+
+fn query(group_by: By, interval: ReportInterval) -> ReportQuery {
+    ReportQuery {
+        group_by: group_by.into(),
+        interval: interval.into(),
+        ..ReportQuery::default()
+    }
+}
+
+impl Fixture {
+    fn start(cell_quota_mib: u32) -> Self {
+        let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+        clock.advance_ms(NOW_MS - clock.now_ms());
+        env.clock = Arc::new(clock.clone());
+        let mut config = config::Config::default();
+        config.records.cell_quota_mib = cell_quota_mib;
+        let (mut context, memory) = testing::context(env, config);
+        let routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+        context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
+        let (world, mut registry) = (Arc::<World>::default(), Registry::default());
+        context.links.channels.set(&(world.clone() as _));
+        crate::register(
+            &context,
+            &mut registry,
+            Arc::new(FixedStaff(&[])),
+            world.clone(),
+        );
+        Runner::start(&context, registry.workers, registry.timers);
+        Self {
+            context,
+            world,
+            memory,
+            clock,
+            methods: registry.methods,
+            caller: FixedStaff(&[("sue", Role::Supervisor)]).principal("sue"),
+        }
+    }
+
+    /// Returns a fixture with five conversations and a ticket from an hour ago, in two cells.
+    async fn with_history() -> Self {
+        let it = Self::start(64);
+        let first = "waitMs=10000 firstReplyMs=5000 firstResponseMs=15000 handleMs=100000 topic==x";
+        it.complete("c1-10", HOUR_MS, &format!("{ANSWERED} {first}"));
+        it.emit(
+            1,
+            "conversation.disposition_set",
+            "c1-10",
+            "disposition=resolved",
+        );
+        it.emit(1, "survey.scored", "c1-10", "score=5");
+        let second = format!("wrapUpMs=20000 handleMs=120000 {ANSWERED} {first}");
+        it.complete("c1-10", HOUR_MS, &second);
+        let slow = format!("{ANSWERED} waitMs=30000 handleMs=240000 transfers=1 bot=true");
+        it.complete("c1-20", HOUR_MS, &slow);
+        it.complete("c2-10", HOUR_MS, &format!("{ABANDONED} waitMs=60000"));
+        it.complete("c2-11", HOUR_MS, &format!("{ABANDONED} waitMs=4000"));
+        it.complete(
+            "c2-12",
+            HOUR_MS,
+            "queue=city-zh region=sha outcome=bot bot=true",
+        );
+        it.complete("c2-13", HOUR_MS, &format!("{ABANDONED} synthetic=true"));
+        let ticket = format!("account=web-de sla=met createdWallMs={}", NOW_MS - HOUR_MS);
+        it.emit(1, "ticket.resolved", "T1-7", &ticket);
+        it.emit(1, "survey.scored", "T1-7", "score=2");
+        it.emit(2, "agent.status_changed", "grace-miller", "status=ready");
+        it.pass(15 * MINUTE_MS).await;
+        it
+    }
+
+    async fn call<R: Rpc>(&self, mut request: R) -> Result<R::Response, ErrorReason> {
+        if let Some(id) = request.request_id_mut() {
+            *id = self.context.env.random.uuid();
+        }
+        let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
+            panic!("services run on the edge");
+        };
+        let mut call = testing::admin_call(&request);
+        call.principal = Some(Box::new(self.caller.clone()));
+        decode_response(handlers.call(&call).await).map_err(|refused| refused.reason())
+    }
+
+    async fn report(&self, query: ReportQuery) -> RunReportResponse {
+        let (query, compare) = (Some(query), true);
+        self.call(v1::RunReportRequest { query, compare })
+            .await
+            .unwrap()
+    }
+
+    async fn total(&self, measure: &str) -> Option<f64> {
+        let total = self.report(ReportQuery::default()).await.total.unwrap();
+        total.values.get(measure).copied()
+    }
+
+    /// Advances the clock, and lets the worker and the timers run.
+    async fn pass(&self, ms: u64) {
+        self.clock.advance_ms(ms);
+        tokio::time::sleep(Duration::from_secs(2)).await;
+    }
+
+    fn emit(&self, cell: usize, kind: &str, subject: &str, facts: &str) {
+        let facts = facts
+            .split_whitespace()
+            .map(|it| it.split_once('=').unwrap());
+        let event = Event {
+            kind: kind.to_owned(),
+            subject: subject.to_owned(),
+            data: facts.map(|it| (it.0.to_owned(), it.1.to_owned())).collect(),
+            ..Event::default()
+        };
+        self.memory.groups[cell].append_event(event, self.clock.now_ms());
+    }
+
+    fn complete(&self, id: &str, age_ms: u64, facts: &str) {
+        let facts = format!("openedWallMs={} {facts}", self.clock.now_ms() - age_ms);
+        self.emit(
+            id[1..2].parse().unwrap(),
+            "conversation.completed",
+            id,
+            &facts,
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_measure_matches_a_calculation_by_hand() {
+    let it = Fixture::with_history().await;
+    let expected = [
+        ("offered", 4.0),
+        ("answered", 2.0),
+        ("abandoned", 2.0),
+        ("abandon_rate", 0.5),
+        // The early abandon does not count.
+        ("service_level", 1.0 / 3.0),
+        ("asa", 20.0),
+        ("frt", 15.0),
+        ("aht", 180.0),
+        ("wrap_up", 10.0),
+        ("transfers", 1.0),
+        ("fcr", 0.5),
+        // 360 s at a quarter of the capacity, in 900 s.
+        ("occupancy", 0.1),
+        ("csat", 0.5),
+        ("bot_containment", 0.5),
+        ("ticket_sla", 1.0),
+    ];
+    let total = it.report(ReportQuery::default()).await.total.unwrap();
+    assert_eq!(
+        total.values,
+        expected.map(|it| (it.0.to_owned(), it.1)).into()
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn totals_agree_across_groupings_intervals_and_drill_downs() {
+    let it = Fixture::with_history().await;
+    let expected = it.report(ReportQuery::default()).await.total;
+    for (by, interval) in (0..=8).zip((0..=6).cycle()) {
+        let asked = query(by.try_into().unwrap(), interval.try_into().unwrap());
+        let report = it.report(asked.clone()).await;
+        assert_eq!(report.total, expected);
+        for (measure, count) in [("offered", 4), ("abandoned", 2)] {
+            let mut sum = 0;
+            for row in report
+                .rows
+                .iter()
+                .filter(|row| row.values.get(measure) > Some(&0.0))
+            {
+                let filter = (by != 0).then(|| v1::ReportFilter {
+                    property: by,
+                    values: vec![row.key.clone()],
+                });
+                let request = v1::DrillDownReportRequest {
+                    query: Some(ReportQuery {
+                        from_wall_ms: row.from_wall_ms,
+                        to_wall_ms: row.to_wall_ms,
+                        filters: Vec::from_iter(filter),
+                        ..asked.clone()
+                    }),
+                    measure: measure.to_owned(),
+                    hour_of_week: row.hour_of_week,
+                    ..Default::default()
+                };
+                let found = it.call(request).await.unwrap();
+                assert_eq!(found.conversations.len() as f64, row.values[measure]);
+                sum += found.total;
+            }
+            assert_eq!(sum, count, "{asked:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn measures_that_do_not_apply_are_absent() {
+    let it = Fixture::with_history().await;
+    let rows = async |by| it.report(query(by, ReportInterval::Unspecified)).await.rows;
+    let agent = rows(By::Agent).await.pop().unwrap();
+    assert_eq!(
+        (&*agent.key, agent.values["occupancy"]),
+        ("grace-miller", 0.1)
+    );
+    assert!(!agent.values.contains_key("abandoned"));
+    let queues = rows(By::Queue).await;
+    assert!(
+        queues
+            .iter()
+            .all(|row| !row.values.contains_key("occupancy"))
+    );
+    assert_eq!(rows(By::Disposition).await[1].key, "resolved");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_prompt_return_undoes_a_resolution() {
+    let it = Fixture::start(64);
+    it.complete("c1-1", 0, ANSWERED);
+    it.complete("c1-2", 0, ANSWERED);
+    it.pass(23 * HOUR_MS).await;
+    it.complete("c1-3", 0, &format!("{ABANDONED} previous=c1-1"));
+    it.pass(2 * HOUR_MS).await;
+    it.complete("c1-4", 0, &format!("{ABANDONED} previous=c1-2"));
+    it.pass(1).await;
+    assert_eq!(it.total("fcr").await, Some(0.5));
+}
+
+#[tokio::test(start_paused = true)]
+async fn missing_site_is_named_and_limits_apply() {
+    let mut it = Fixture::with_history().await;
+    it.caller.sites = vec!["sha".to_owned()];
+    assert_eq!(it.total("answered").await, Some(0.0));
+    (it.caller.sites, it.caller.queues) = (Vec::new(), vec!["travel-en".to_owned()]);
+    assert_eq!(it.total("offered").await, Some(2.0));
+    assert_eq!(it.total("occupancy").await, None);
+    it.memory.groups[2].set_quorum(false);
+    assert_eq!(
+        it.report(ReportQuery::default()).await.missing_sites,
+        ["sha"]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn drill_down_pages_through_dense_blocks_without_repeats() {
+    let it = Fixture::start(64);
+    for round in 0..2 {
+        for number in 1..=130 {
+            let facts = format!("{ANSWERED} topic=t{number}-{round}");
+            it.complete(&format!("c{}-{number}", number % 2 + 1), number / 7, &facts);
+        }
+        it.pass(0).await;
+    }
+    let (mut ids, mut request) = (Vec::new(), v1::DrillDownReportRequest::default());
+    request.measure = "aht".to_owned();
+    for _ in 0..3 {
+        let page = it.call(request.clone()).await.unwrap();
+        assert_eq!(page.total, 130);
+        assert!(page.conversations.iter().all(|it| it.topic.ends_with("-1")));
+        ids.extend(
+            page.conversations
+                .into_iter()
+                .map(|it| (NOW_MS - it.opened_wall_ms, it.id)),
+        );
+        request.page_token = page.next_page_token;
+    }
+    assert!(ids.is_sorted_by(|a, b| a < b) && request.page_token.is_empty());
+    assert_eq!(ids.len(), 130);
+}
+
+#[tokio::test(start_paused = true)]
+async fn oldest_history_is_deleted_at_a_quarter_of_the_quota() {
+    let it = Fixture::start(1);
+    for number in 1..=1_000 {
+        it.complete(&format!("c1-{}", number << 13), 1_000 - number, ANSWERED);
+    }
+    it.pass(0).await;
+    let bytes = it.memory.groups[1]
+        .records()
+        .usage_of(FactBlock::KIND)
+        .bytes;
+    assert!((240 << 10..=256 << 10).contains(&bytes), "{bytes}");
+    let history = it.context.links.history.get().unwrap();
+    let kept = history.handled(0..NOW_MS + 1).await.unwrap().rows;
+    assert_eq!(
+        kept.last().unwrap().opened_wall_ms,
+        NOW_MS + 1 - kept.len() as u64
+    );
+    it.pass(401 * DAY_MS).await;
+    assert_eq!(
+        it.memory.groups[1]
+            .records()
+            .usage_of(FactBlock::KIND)
+            .bytes,
+        0
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn csv_has_a_byte_order_mark_and_no_formula() {
+    let it = Fixture::with_history().await;
+    let query = Some(query(By::Topic, ReportInterval::Day));
+    let csv = it
+        .call(v1::ExportReportRequest { query })
+        .await
+        .unwrap()
+        .csv;
+    assert!(csv.starts_with("\u{feff}interval,topic,offered,"), "{csv}");
+    let row = "\r\n2026-12-21,'=x,1,1,0,0.0000,1.0000,10.0,15.0,120.0,20.0,0,1.0000,,1.0000,,\r\n";
+    assert!(csv.ends_with(row), "{csv}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn link_returns_demand_waits_totals_and_statuses() {
+    let it = Fixture::with_history().await;
+    it.pass(3 * DAY_MS).await;
+    it.emit(
+        2,
+        "agent.status_changed",
+        "grace-miller",
+        "status=not_ready",
+    );
+    it.pass(MINUTE_MS).await;
+    let (history, now_ms) = (it.context.links.history.get().unwrap(), it.clock.now_ms());
+    let all = || now_ms - 400 * DAY_MS..now_ms;
+    let demand = history.demand("travel-en", all()).await.unwrap().rows;
+    let demand = Vec::from_iter(
+        demand
+            .iter()
+            .map(|it| (it.start_wall_ms, it.offered, it.handle_ms)),
+    );
+    assert_eq!(demand, [(NOW_MS - HOUR_MS, 2, 360_000)]);
+    let waits = history.waits(all()).await.unwrap().rows.remove(1);
+    assert_eq!(
+        (&*waits.region, waits.abandoned, waits.wait_ms),
+        ("sha", 2, 64_000)
+    );
+    let totals = history.agent_totals(all()).await.unwrap().rows;
+    assert_eq!(
+        (totals.len(), totals[0].first_reply_s, totals[0].csat),
+        (1, Some(5.0), Some(1.0))
+    );
+    let (from_ms, change_ms) = (NOW_MS + DAY_MS, now_ms - MINUTE_MS);
+    let periods = history
+        .statuses(None, from_ms..u64::MAX)
+        .await
+        .unwrap()
+        .rows;
+    let periods = Vec::from_iter(periods.into_iter().map(|it| (it.wall_ms, it.is_ready)));
+    assert_eq!(
+        periods,
+        [(from_ms..change_ms, true), (change_ms..now_ms, false)]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn sample_history_is_flagged_plausible_and_removable() {
+    let it = Fixture::with_history().await;
+    let create = v1::CreateSampleHistoryRequest {
+        days: 15,
+        ..Default::default()
+    };
+    let created = it.call(create.clone()).await.unwrap();
+    let report = it.report(ReportQuery::default()).await;
+    assert_eq!(it.call(create).await.unwrap(), created);
+    assert_eq!(it.report(ReportQuery::default()).await, report);
+    let values = report.total.unwrap().values;
+    assert!(report.has_sample && values.len() == 15, "{values:?}");
+    assert!((0.7..0.9).contains(&values["service_level"]), "{values:?}");
+    let rising = it
+        .call(v1::ListRisingTopicsRequest::default())
+        .await
+        .unwrap();
+    assert_eq!(rising.topics[0].topic, "payment-failed");
+    let history = it.context.links.history.get().unwrap();
+    assert_eq!(history.handled(0..u64::MAX).await.unwrap().rows.len(), 2);
+
+    // One row for each conversation is too much for one response to another node.
+    let scan = CellScan {
+        cell: 1,
+        output: crate::stored::Output::Facts.into(),
+        edges: vec![0, u64::MAX],
+        slots: vec![0],
+        measure: "offered".to_owned(),
+        limit: u32::MAX,
+        ..CellScan::default()
+    };
+    let (peers, request) = (&it.context.peers, scan.encode_to_vec().into());
+    let page = peers
+        .call("", crate::cells::METHOD, request, Duration::MAX)
+        .await
+        .unwrap();
+    assert!(page.len() <= service_kit::PEER_PAYLOAD_BYTES_MAX);
+    assert!(CellRows::decode(page).unwrap().has_more);
+
+    it.call(v1::DeleteSampleHistoryRequest::default())
+        .await
+        .unwrap();
+    assert!(!it.report(ReportQuery::default()).await.has_sample);
+    assert_eq!(it.total("offered").await, Some(4.0));
+}
+
+fn subscribe(change: impl FnOnce(&mut v1::ReportSubscription)) -> v1::SetReportSubscriptionRequest {
+    let mut subscription = v1::ReportSubscription {
+        name: "Daily".to_owned(),
+        query: Some(ReportQuery {
+            time_zone: "Europe/Berlin".to_owned(),
+            ..query(By::Queue, ReportInterval::Unspecified)
+        }),
+        period: ReportInterval::Day.into(),
+        send_hour: 7,
+        account: "mail-de".to_owned(),
+        recipients: vec!["bob@example.com".to_owned(), "ann@example.com".to_owned()],
+        ..Default::default()
+    };
+    change(&mut subscription);
+    v1::SetReportSubscriptionRequest {
+        request_id: String::new(),
+        subscription: Some(subscription),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn subscription_sends_each_period_under_one_key_within_its_owners_limits() {
+    let mut it = Fixture::with_history().await;
+    it.caller.queues = vec!["travel-en".to_owned()];
+    let stored = it
+        .call(subscribe(|_| ()))
+        .await
+        .unwrap()
+        .subscription
+        .unwrap();
+    assert_eq!(stored.next_wall_ms, NOW_MS + 18 * HOUR_MS);
+    it.world.is_down.store(true, Ordering::Relaxed);
+    it.pass(18 * HOUR_MS).await;
+    let list = async |it: &Fixture| {
+        let listed = it.call(v1::ListReportSubscriptionsRequest {}).await;
+        listed.unwrap().subscriptions.pop()
+    };
+    assert_ne!(list(&it).await.unwrap().last_error, "");
+    it.world.is_down.store(false, Ordering::Relaxed);
+    it.pass(10 * MINUTE_MS).await;
+    let sent = Vec::from_iter(it.world.sent.lock().values().cloned());
+    assert_eq!(sent.len(), 2);
+    let start = "Daily\n2026-12-21 to 2026-12-21 (Europe/Berlin)\n\nOffered 2 (previously 0)\n";
+    assert!(
+        sent[0].starts_with(start) && !sent[0].contains("city-zh"),
+        "{}",
+        sent[0]
+    );
+    let after = list(&it).await.unwrap();
+    assert_eq!(
+        (after.next_wall_ms, &*after.last_error),
+        (stored.next_wall_ms + DAY_MS, "")
+    );
+
+    it.caller.queues = vec!["city-zh".to_owned()];
+    assert_eq!(list(&it).await, None);
+    assert_eq!(
+        it.call(subscribe(|_| ())).await,
+        Err(ErrorReason::PermissionDenied)
+    );
+    it.caller.queues.clear();
+    let delete = v1::DeleteReportSubscriptionRequest {
+        name: "Daily".to_owned(),
+        ..Default::default()
+    };
+    it.call(delete).await.unwrap();
+    assert_eq!(list(&it).await, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn invalid_subscriptions_are_refused() {
+    let it = Fixture::start(64);
+    for request in [
+        subscribe(|it| it.account = "web-de".to_owned()),
+        subscribe(|it| it.recipients = vec!["a@example.com\r\nBcc: b".to_owned()]),
+        subscribe(|it| it.send_hour = 24),
+        subscribe(|it| it.period = ReportInterval::Hour.into()),
+        subscribe(|it| it.name.clear()),
+    ] {
+        assert_eq!(it.call(request).await, Err(ErrorReason::FieldInvalid));
+    }
+}

@@ -1,0 +1,304 @@
+//! Sends reports by email after each day, week or month.
+//!
+//! Invariant: an email's idempotency key names the subscription and the period, so the channel
+//! service sends it to each recipient once, even if the timer fires again after a failover.
+
+use std::sync::Arc;
+
+use prost::Message as _;
+use proto_api::v1::{ErrorReason, Principal, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use records::Record;
+use requests::errors::{field_invalid, internal, not_found, permission_denied};
+use requests::methods::Handlers;
+use requests::validate;
+use service_kit::{
+    Address, CONTROL_GROUP, Entity, Order, Scan, Stored, Timer, Transaction, principal,
+};
+
+use crate::calendar::Calendar;
+use crate::reports::Plan;
+use crate::stored::Subscription;
+use crate::v1::{self, ReportInterval, ReportQuery, ReportSubscription};
+use crate::{DAY_MS, MINUTE_MS, Reporting, export};
+
+const SUBSCRIPTIONS_MAX: usize = 100;
+const RECIPIENTS_MAX: usize = 20;
+/// The most bytes of a subscription's settings, so that all subscriptions fit into one page.
+const SETTINGS_BYTES_MAX: usize = 8 * 1024;
+/// The delay after a failure that may pass.
+const RETRY_MS: u64 = 10 * MINUTE_MS;
+/// How long after the end of a period such failures are retried.
+const RETRY_WINDOW_MS: u64 = 2 * DAY_MS;
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Reporting>>) {
+    handlers.add::<v1::ListReportSubscriptionsRequest>(|service, _, call| {
+        Box::pin(list(service, call))
+    });
+    handlers.add::<v1::SetReportSubscriptionRequest>(|service, request, call| {
+        Box::pin(set(service, request, call))
+    });
+    handlers.add::<v1::DeleteReportSubscriptionRequest>(|service, request, call| {
+        Box::pin(delete(service, request, call))
+    });
+}
+
+impl Entity for Subscription {
+    const KIND: &'static str = "report_subscription";
+
+    fn id(&self) -> String {
+        self.name.clone()
+    }
+
+    fn due_at_ms(&self) -> u64 {
+        self.due_wall_ms
+    }
+}
+
+impl Subscription {
+    fn view(&self) -> Result<ReportSubscription, Refusal> {
+        let settings = ReportSubscription::decode(&*self.settings);
+        Ok(ReportSubscription {
+            next_wall_ms: self.due_wall_ms,
+            last_error: self.last_error.clone(),
+            ..settings.map_err(|_| internal("a stored report_subscription is corrupt"))?
+        })
+    }
+
+    fn is_visible_to(&self, caller: &Principal) -> bool {
+        (caller.sites.is_empty() && caller.queues.is_empty())
+            || (caller.sites == self.sites && caller.queues == self.queues)
+    }
+
+    /// Schedules the first email about a period that ends after `after_ms`.
+    fn schedule(&mut self, after_ms: u64) -> Result<(), Refusal> {
+        let settings = self.view()?;
+        let calendar = settings.calendar()?;
+        self.period_end_wall_ms = calendar.containing(after_ms, settings.period()).end;
+        let day = calendar.at(self.period_end_wall_ms).date();
+        self.due_wall_ms = calendar.start(day, settings.send_hour);
+        Ok(())
+    }
+}
+
+impl ReportSubscription {
+    fn calendar(&self) -> Result<Calendar, Refusal> {
+        Calendar::named(self.query.as_ref().map_or("", |it| &it.time_zone))
+    }
+
+    /// Plans the report about the period that contains an instant.
+    fn plan(&self, wall_ms: u64, caller: &Principal, now_ms: u64) -> Result<Plan, Refusal> {
+        let period = self.calendar()?.containing(wall_ms, self.period());
+        let query = ReportQuery {
+            from_wall_ms: period.start,
+            to_wall_ms: period.end,
+            ..self.query.clone().unwrap_or_default()
+        };
+        Plan::new(query, caller, now_ms)
+    }
+}
+
+impl Reporting {
+    async fn subscriptions(&self) -> Result<Vec<Stored<Subscription>>, Refusal> {
+        let scan = Scan::prefix(Subscription::KIND, Order::Id, "");
+        Ok(self.context.store.scan(CONTROL_GROUP, scan).await?.items)
+    }
+
+    fn email_accounts(&self) -> Result<Vec<String>, Refusal> {
+        let (channels, config) = (self.context.links.channels.get()?, &self.context.cluster);
+        let config = config.routing_config();
+        let accounts = config.iter().flat_map(|it| it.channel_accounts.keys());
+        let is_email = |account: &String| channels.info(account).is_some_and(|it| it.is_email);
+        Ok(accounts.map(|it| it.to_string()).filter(is_email).collect())
+    }
+
+    fn check(&self, settings: &ReportSubscription, caller: &Principal) -> Result<(), Refusal> {
+        use ReportInterval::{Day, Month, Week};
+        validate::name("subscription.name", &settings.name)?;
+        let is_address = |it: &String| {
+            let parts = it.split_once('@');
+            let is_plain = |c: char| c.is_ascii_graphic() && !"<>,;\"".contains(c);
+            parts.is_some_and(|it| !it.0.is_empty() && !it.1.is_empty() && !it.1.contains('@'))
+                && it.chars().all(is_plain)
+                && validate::customer_id(it).is_ok()
+        };
+        let recipients = &settings.recipients;
+        let (field, problem) = if !matches!(settings.period(), Day | Week | Month) {
+            ("period", "must be a day, a week or a month".to_owned())
+        } else if settings.send_hour > 23 {
+            ("send_hour", "must be from 0 to 23".to_owned())
+        } else if !(1..=RECIPIENTS_MAX).contains(&recipients.len())
+            || !recipients.iter().all(is_address)
+        {
+            (
+                "recipients",
+                format!("must be 1 to {RECIPIENTS_MAX} email addresses"),
+            )
+        } else if !self.email_accounts()?.contains(&settings.account) {
+            (
+                "account",
+                "must be a channel account that sends email".to_owned(),
+            )
+        } else if settings.encoded_len() > SETTINGS_BYTES_MAX {
+            (
+                "query",
+                format!("must be smaller than {SETTINGS_BYTES_MAX} bytes"),
+            )
+        } else {
+            return settings
+                .plan(self.now_ms(), caller, self.now_ms())
+                .map(drop);
+        };
+        Err(field_invalid(&format!("subscription.{field}"), problem))
+    }
+
+    /// Sends the report that is due to every recipient, and returns the failure to act on.
+    async fn send(&self, due: &Subscription) -> Result<(), Refusal> {
+        let (settings, context) = (due.view()?, &self.context);
+        let owner = Principal {
+            sites: due.sites.clone(),
+            queues: due.queues.clone(),
+            ..Principal::default()
+        };
+        let last_ms = due.period_end_wall_ms.saturating_sub(1);
+        let plan = settings.plan(last_ms, &owner, self.now_ms())?;
+        let report = self.report(&plan, true).await?;
+        let mut nodes = context.cluster.nodes().into_iter();
+        let here = nodes.find(|it| it.name == context.node_name);
+        let url = format!("{}/reports", here.unwrap_or_default().public_url);
+        let text = export::text(&due.name, &plan, &report, &url);
+        let key = format!("report/{}/{}", due.name, due.period_end_wall_ms);
+        let (channels, mut failures) = (context.links.channels.get()?, Vec::new());
+        for recipient in &settings.recipients {
+            let to = Address {
+                account: settings.account.clone(),
+                customer: recipient.to_lowercase(),
+            };
+            failures.extend(channels.send(&to, &key, &text).await.err());
+        }
+        failures
+            .into_iter()
+            .min_by_key(is_final)
+            .map_or(Ok(()), Err)
+    }
+}
+
+fn is_final(refused: &Refusal) -> bool {
+    matches!(
+        refused.reason(),
+        ErrorReason::NotAllowed | ErrorReason::FieldInvalid
+    )
+}
+
+async fn list(
+    service: &Reporting,
+    call: &ForwardCall,
+) -> Result<v1::ListReportSubscriptionsResponse, Refusal> {
+    let (caller, all) = (principal(call)?, service.subscriptions().await?);
+    let visible = all.iter().filter(|it| it.value.is_visible_to(caller));
+    Ok(v1::ListReportSubscriptionsResponse {
+        subscriptions: visible
+            .map(|it| it.value.view())
+            .collect::<Result<_, _>>()?,
+        email_accounts: service.email_accounts()?,
+    })
+}
+
+async fn set(
+    service: &Reporting,
+    request: &v1::SetReportSubscriptionRequest,
+    call: &ForwardCall,
+) -> Result<v1::SetReportSubscriptionResponse, Refusal> {
+    let (caller, given) = (principal(call)?, request.subscription.as_ref());
+    let settings = given.ok_or_else(|| field_invalid("subscription", "is required"))?;
+    service.check(settings, caller)?;
+    let rule = || async {
+        let all = service.subscriptions().await?;
+        let read = all.iter().find(|it| it.value.name == settings.name);
+        if read.is_some_and(|it| !it.value.is_visible_to(caller)) {
+            let message =
+                "a user with other limits has a subscription with this name; choose another";
+            return Err(permission_denied(message));
+        }
+        if read.is_none() && all.len() >= SUBSCRIPTIONS_MAX {
+            let problem = format!("would exceed the limit of {SUBSCRIPTIONS_MAX}; delete another");
+            return Err(field_invalid("subscription", problem));
+        }
+        let mut record = Subscription {
+            name: settings.name.clone(),
+            settings: settings.encode_to_vec().into(),
+            sites: caller.sites.clone(),
+            queues: caller.queues.clone(),
+            ..Subscription::default()
+        };
+        // The email about the period that has just ended may still be ahead.
+        let now_ms = service.now_ms();
+        record.schedule(now_ms.saturating_sub(DAY_MS))?;
+        if record.due_wall_ms <= now_ms {
+            record.schedule(now_ms)?;
+        }
+        let mut writes = Transaction::default();
+        writes.create_or_update(read, &record);
+        let subscription = Some(record.view()?);
+        Ok((writes, v1::SetReportSubscriptionResponse { subscription }))
+    };
+    let target = (CONTROL_GROUP, request.request_id.as_str());
+    service.context.store.write(call, target, rule).await
+}
+
+async fn delete(
+    service: &Reporting,
+    request: &v1::DeleteReportSubscriptionRequest,
+    call: &ForwardCall,
+) -> Result<v1::DeleteReportSubscriptionResponse, Refusal> {
+    let (caller, store, name) = (principal(call)?, &service.context.store, &request.name);
+    validate::name("name", name)?;
+    let rule = || async {
+        let read = store.get::<Subscription>(CONTROL_GROUP, name).await?;
+        let read = read.filter(|it| it.value.is_visible_to(caller));
+        let read = read.ok_or_else(|| not_found(Subscription::KIND, name))?;
+        let mut writes = Transaction::default();
+        writes.require_unchanged(&read).delete::<Subscription>(name);
+        Ok((writes, v1::DeleteReportSubscriptionResponse {}))
+    };
+    let target = (CONTROL_GROUP, request.request_id.as_str());
+    store.write(call, target, rule).await
+}
+
+/// The timer of the subscriptions.
+pub(crate) struct Sender(pub(crate) Arc<Reporting>);
+
+#[async_trait::async_trait]
+impl Timer for Sender {
+    fn kind(&self) -> &'static str {
+        Subscription::KIND
+    }
+
+    fn is_outbound(&self) -> bool {
+        true
+    }
+
+    /// Runs one at a time, so that the reports of a morning do not wait for each other's scans.
+    fn admits(&self, _due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
+        running.next().is_none()
+    }
+
+    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
+        let due = Stored::<Subscription>::decode(due)?;
+        let failure = self.0.send(&due.value).await.err();
+        let (mut next, now_ms) = (due.value.clone(), self.0.now_ms());
+        let is_recent = now_ms < next.period_end_wall_ms + RETRY_WINDOW_MS;
+        match failure.as_ref().is_some_and(|it| !is_final(it)) && is_recent {
+            true => next.due_wall_ms = now_ms + RETRY_MS,
+            // After a long outage, the periods that ended during it are skipped.
+            false => {
+                let oldest_ms = now_ms.saturating_sub(RETRY_WINDOW_MS);
+                next.schedule(next.period_end_wall_ms.max(oldest_ms))?;
+            }
+        }
+        next.last_error = failure.map(|it| it.message).unwrap_or_default();
+        let mut writes = Transaction::default();
+        writes.update(&due, &next).use_reserve();
+        self.0.context.store.commit(group, writes).await.map(drop)
+    }
+}

@@ -1,0 +1,43 @@
+//! The control group records through which services steer routing without changing the routing
+//! configuration.
+//!
+//! Write them like any other [`Entity`], in a transaction on [`CONTROL_GROUP`](crate::CONTROL_GROUP).
+//! Every cell obeys them within about two seconds, also without a control quorum.
+//!
+//! - [`AgentDuty`] is one agent's published schedule for a range of time. Write one for each agent
+//!   of a published week, and overwrite it when their shifts change. An agent without a record keeps
+//!   their configured shift. An agent whose record has no shifts is off shift for the whole range.
+//! - [`AgentDevelopment`] holds an agent's concurrency cap, daily load limit and earned skills.
+
+use codec::records::{AGENT_DEVELOPMENT_KIND, AGENT_DUTY_KIND};
+pub use proto_internal::store::v1::{AgentDevelopment, AgentDuty, DutyPeriod, EarnedSkill};
+
+use crate::Entity;
+
+/// How long an [`AgentDuty`] outlives its range. This exceeds the longest shift.
+const DUTY_RETENTION_MS: u64 = 2 * 24 * 60 * 60 * 1_000;
+
+/// Returns the ID of an agent's [`AgentDuty`] for the range that starts at `start_wall_ms`.
+pub fn duty_id(agent: &str, start_wall_ms: u64) -> String {
+    format!("{start_wall_ms:013}/{agent}")
+}
+
+impl Entity for AgentDuty {
+    const KIND: &'static str = AGENT_DUTY_KIND;
+
+    fn id(&self) -> String {
+        duty_id(&self.agent, self.start_wall_ms)
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        self.end_wall_ms.saturating_add(DUTY_RETENTION_MS)
+    }
+}
+
+impl Entity for AgentDevelopment {
+    const KIND: &'static str = AGENT_DEVELOPMENT_KIND;
+
+    fn id(&self) -> String {
+        self.agent.clone()
+    }
+}

@@ -1,0 +1,259 @@
+//! Generates a week's draft in a job.
+//!
+//! A job is a due record, so the control group's leader runs it, and a new leader starts it again.
+//! The solver has a thread of its own: it delays neither routing nor the node's snapshots.
+
+use std::sync::Arc;
+
+use proto_api::v1::{ErrorReason, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use records::Record;
+use requests::errors::{field_invalid, internal, refusal};
+use requests::methods::Handlers;
+use service_kit::{CONTROL_GROUP, Entity, QueueNeed, Registry, Stored, Timer, Transaction};
+use shift_planner::{Plan, Problem, Training};
+use tokio::sync::Semaphore;
+use types::routing_config::AgentProfile;
+
+use crate::drafts::require_replaceable;
+use crate::model::Week;
+use crate::planning::{Board, from_planner};
+use crate::setup::{is_generated, require_unlimited};
+use crate::stored::{AgentWeek, GenerationJob};
+use crate::v1::{self, ScheduleGeneration, ScheduleGenerationState as State};
+use crate::{DAY_MS, Workforce};
+
+const DEFAULT_TIME_LIMIT_S: u32 = 60;
+const TIME_LIMIT_S_MAX: u32 = 300;
+const UNPLACED_TRAINING_MAX: usize = 50;
+/// For how long after its request a job is retried if it fails with a retry hint.
+const RETRY_WINDOW_MS: u64 = 60_000;
+
+impl GenerationJob {
+    fn is_running(&self) -> bool {
+        (self.status.as_ref()).is_some_and(|it| it.state() == State::Running)
+    }
+}
+
+impl Entity for GenerationJob {
+    const KIND: &'static str = "schedule_job";
+
+    fn id(&self) -> String {
+        self.week.clone()
+    }
+
+    fn due_at_ms(&self) -> u64 {
+        if self.is_running() {
+            self.requested_wall_ms
+        } else {
+            0
+        }
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        self.requested_wall_ms + 7 * DAY_MS
+    }
+}
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Workforce>>) {
+    handlers.add::<v1::GenerateScheduleRequest>(|service, request, call| {
+        Box::pin(start(service, request, call))
+    });
+}
+
+pub(crate) fn register(service: &Arc<Workforce>, registry: &mut Registry) {
+    registry.timers.push(Arc::new(Generator {
+        service: service.clone(),
+        solver: Arc::new(Semaphore::new(1)),
+    }));
+}
+
+async fn start(
+    service: &Workforce,
+    request: &v1::GenerateScheduleRequest,
+    call: &ForwardCall,
+) -> Result<v1::GenerateScheduleResponse, Refusal> {
+    require_unlimited(
+        service_kit::principal(call)?,
+        "generate a week for all sites",
+    )?;
+    let week = Week::parse_writable(&request.week, service.now_ms())?;
+    let time_limit_seconds = match request.time_limit_seconds {
+        0 => DEFAULT_TIME_LIMIT_S,
+        seconds @ ..=TIME_LIMIT_S_MAX => seconds,
+        _ => {
+            let problem = format!("must be at most {TIME_LIMIT_S_MAX}");
+            return Err(field_invalid("time_limit_seconds", problem));
+        }
+    };
+    let store = &service.context.store;
+    let rule = || async {
+        let board = service.board(service.setup().await?, week).await?;
+        require_replaceable(&board, &generated_agents(&board), service.now_ms())?;
+        let read = store
+            .get::<GenerationJob>(CONTROL_GROUP, &week.to_string())
+            .await?;
+        if read.as_ref().is_some_and(|job| job.value.is_running()) {
+            let message = format!("the week of {week} is already being generated");
+            return Err(refusal(ErrorReason::Conflict, message));
+        }
+        let job = GenerationJob {
+            week: week.to_string(),
+            requested_wall_ms: service.now_ms(),
+            time_limit_seconds,
+            status: Some(ScheduleGeneration {
+                state: State::Running.into(),
+                ..ScheduleGeneration::default()
+            }),
+        };
+        let mut writes = Transaction::default();
+        writes.create_or_update(read.as_ref(), &job);
+        Ok((writes, v1::GenerateScheduleResponse {}))
+    };
+    let target = (CONTROL_GROUP, request.request_id.as_str());
+    store.write(call, target, rule).await
+}
+
+fn generated_agents(board: &Board) -> Vec<(&str, &AgentProfile)> {
+    let agents = board.setup.planned_agents();
+    agents
+        .filter(|(_, profile)| is_generated(profile))
+        .collect()
+}
+
+/// Returns the problem for the solver, without the need that agents scheduled by hand already meet.
+fn problem(board: &Board, needs: &[QueueNeed]) -> Problem {
+    let mut problem = board.problem(&generated_agents(board), needs, AgentWeek::planned_shifts);
+    let by_hand = board
+        .setup
+        .planned_agents()
+        .filter(|it| !is_generated(it.1));
+    let by_hand: Vec<_> = by_hand.collect();
+    let theirs = board.problem(&by_hand, needs, AgentWeek::planned_shifts);
+    let covered = shift_planner::coverage(&theirs, &board.shifts(&by_hand));
+    for (queue, covered) in problem.queues.iter_mut().zip(covered) {
+        for (needed, covered) in queue.agents.iter_mut().zip(covered.agents) {
+            *needed = needed.saturating_sub(covered as u32);
+        }
+    }
+    problem
+}
+
+struct Generator {
+    service: Arc<Workforce>,
+    /// Held by the solver's thread, which can outlive its job after a change of leader.
+    solver: Arc<Semaphore>,
+}
+
+impl Generator {
+    /// Plans the week, and returns the writes of its draft.
+    async fn generate(
+        &self,
+        job: &GenerationJob,
+    ) -> Result<(Transaction, ScheduleGeneration), Refusal> {
+        let (service, week) = (&self.service, Week::parse("week", &job.week)?);
+        let board = service.board(service.setup().await?, week).await?;
+        let agents = generated_agents(&board);
+        require_replaceable(&board, &agents, service.now_ms())?;
+        let needs = service.needs(&board.setup, week).await?;
+        if needs.is_empty() {
+            let message = "no queue has a forecast; import history or set the shifts by hand";
+            return Err(refusal(ErrorReason::NotAllowed, message));
+        }
+        let mut problem = problem(&board, &needs);
+        for task in service.context.links.coaching.get()?.open_training()? {
+            let Some(index) = agents.iter().position(|(id, _)| *id == task.agent) else {
+                continue;
+            };
+            let agent = &mut problem.agents[index];
+            let mut placed = agent.other_shifts.iter().flat_map(|it| &it.activities);
+            if !placed.any(|it| it.label == task.title) {
+                let (id, minutes) = (task.title, task.minutes);
+                agent.training.push(Training { id, minutes });
+            }
+        }
+        let plan = self.solve(problem, job.time_limit_seconds).await?;
+        let mut drafts = vec![Vec::new(); agents.len()];
+        for shift in plan.shifts {
+            drafts[shift.agent].push(from_planner(shift));
+        }
+        let mut writes = Transaction::default();
+        for ((agent, _), shifts) in agents.iter().zip(drafts) {
+            board.set_draft(agent, shifts, &mut writes);
+        }
+        let unplaced = plan.unplaced_training.iter().take(UNPLACED_TRAINING_MAX);
+        let unplaced = unplaced.map(|(agent, title)| format!("{}: {title}", agents[*agent].0));
+        let status = ScheduleGeneration {
+            state: State::Succeeded.into(),
+            error: String::new(),
+            timed_out: plan.was_stopped,
+            unplaced_training: unplaced.collect(),
+        };
+        Ok((writes, status))
+    }
+
+    /// Runs the solver until it is done, the time is up, or this future is dropped.
+    async fn solve(&self, problem: Problem, time_limit_s: u32) -> Result<Plan, Refusal> {
+        let env = &self.service.context.env;
+        let permit = self.solver.clone().acquire_owned().await;
+        let permit = permit.map_err(|error| internal(error.to_string()))?;
+        let thread = (env.indexes.compute()).map_err(|error| internal(error.to_string()))?;
+        let (clock, waiting) = (env.clock.clone(), Arc::new(()));
+        let deadline_ms = clock.now_ms() + u64::from(time_limit_s) * 1_000;
+        let waiter = Arc::downgrade(&waiting);
+        let solved = thread.run(move || {
+            let _permit = permit;
+            let should_stop = || waiter.strong_count() == 0 || clock.now_ms() >= deadline_ms;
+            shift_planner::solve(&problem, &should_stop)
+        });
+        let solved = solved.await;
+        drop(waiting);
+        solved.map_err(|error| refusal(ErrorReason::NotAllowed, error.to_string()))
+    }
+
+    /// Commits a job's result together with `writes`. Returns false if a record has changed.
+    async fn finish(
+        &self,
+        job: &Stored<GenerationJob>,
+        (mut writes, status): (Transaction, ScheduleGeneration),
+    ) -> Result<bool, Refusal> {
+        let finished = GenerationJob {
+            status: Some(status),
+            ..job.value.clone()
+        };
+        writes.update(job, &finished);
+        let store = &self.service.context.store;
+        Ok(store.commit(CONTROL_GROUP, writes).await?.is_some())
+    }
+}
+
+#[async_trait::async_trait]
+impl Timer for Generator {
+    fn kind(&self) -> &'static str {
+        GenerationJob::KIND
+    }
+
+    /// Runs one job at a time, so that a week is planned against the finished draft of another.
+    fn admits(&self, _: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
+        running.next().is_none()
+    }
+
+    async fn fire(&self, _: u32, due: &Record) -> Result<(), Refusal> {
+        let job = Stored::<GenerationJob>::decode(due)?;
+        let finished = async { self.finish(&job, self.generate(&job.value).await?).await };
+        let is_recent = || self.service.now_ms() < job.value.requested_wall_ms + RETRY_WINDOW_MS;
+        let error = match finished.await {
+            Ok(true) => return Ok(()),
+            Ok(false) => "the week was changed while it was being generated".to_owned(),
+            Err(refused) if refused.retry_after_ms > 0 && is_recent() => return Err(refused),
+            Err(refused) => refused.message,
+        };
+        let status = ScheduleGeneration {
+            state: State::Failed.into(),
+            error,
+            ..ScheduleGeneration::default()
+        };
+        let failed = self.finish(&job, (Transaction::default(), status));
+        failed.await.map(drop)
+    }
+}

@@ -1,0 +1,119 @@
+//! Self-service and intraday management.
+//!
+//! | Module | Contents |
+//! | --- | --- |
+//! | `request` | The state machine of time off, swaps, overtime and call-ins. |
+//! | `changes` | What each kind of request does to published shifts. |
+//! | `handlers` | The RPCs for requests and for the reserve list. |
+//! | `calendar` | An agent's own schedule, and its iCalendar feed. |
+//! | `adherence`, `payroll` | Scheduled time compared with the history of statuses. |
+//! | `periods` | Arithmetic on sets of periods. |
+//!
+//! Invariant: a request's last answer, the change to every schedule involved and the event commit
+//! in one transaction.
+
+mod adherence;
+mod calendar;
+mod changes;
+mod handlers;
+mod payroll;
+mod periods;
+mod request;
+#[cfg(test)]
+mod service_test;
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
+use requests::errors::{field_invalid, permission_denied, refusal};
+use requests::methods::Handlers;
+use service_kit::{Registry, Schedules};
+use types::routing_config::AgentProfile;
+
+use crate::setup::Setup;
+use crate::{HOUR_MS, Workforce, v1};
+
+/// Adds `IntradayService`, the calendar feeds and the [`Schedules`] link to a node.
+pub(crate) fn register(service: &Arc<Workforce>, registry: &mut Registry) {
+    let schedules: Arc<dyn Schedules> = service.clone();
+    service.context.links.schedules.set(&schedules);
+    registry.routes.push(calendar::router(service.clone()));
+    let handlers = Handlers::new(&[
+        adherence::declare,
+        calendar::declare,
+        handlers::declare,
+        payroll::declare,
+    ]);
+    registry.methods.add_local(handlers, service.clone());
+}
+
+fn not_allowed(message: impl Into<String>) -> Refusal {
+    refusal(ErrorReason::NotAllowed, message)
+}
+
+/// Checks that a period is not empty and lasts at most `hours_max`. `field` names its end.
+fn period(field: &str, wall_ms: Range<u64>, hours_max: u64) -> Result<Range<u64>, Refusal> {
+    if wall_ms.is_empty() || wall_ms.end - wall_ms.start > hours_max * HOUR_MS {
+        let limit = match hours_max {
+            0..24 => format!("{hours_max} hours"),
+            _ => format!("{} days", hours_max / 24),
+        };
+        let problem = format!("must be after the start, by at most {limit}");
+        return Err(field_invalid(field, problem));
+    }
+    Ok(wall_ms)
+}
+
+impl Setup {
+    /// Returns true if the caller is more than an agent, and the agent is within their limits.
+    fn supervises(&self, caller: &Principal, agent: &str) -> bool {
+        let is_unlimited = caller.sites.is_empty() && caller.queues.is_empty();
+        caller.role() != Role::Agent && (is_unlimited || self.managed(caller, agent).is_ok())
+    }
+
+    /// Returns the agent that a request names, or else the caller's own, if the caller may act for it.
+    fn subject<'a>(&self, caller: &'a Principal, agent: &'a str) -> Result<&'a str, Refusal> {
+        requests::validate::name_or_empty("agent", agent)?;
+        let agent = if agent.is_empty() {
+            &caller.agent
+        } else {
+            agent
+        };
+        if agent.is_empty() {
+            let problem = "is required, because the caller is not linked to an agent";
+            return Err(field_invalid("agent", problem));
+        }
+        if agent != caller.agent && !self.supervises(caller, agent) {
+            return Err(permission_denied(format!("you do not supervise {agent}")));
+        }
+        self.profile(agent).map(|_| agent)
+    }
+
+    /// Returns the caller's own agent and those that they supervise, at one site or at all.
+    fn visible<'a>(
+        &'a self,
+        caller: &Principal,
+        site: &str,
+    ) -> Result<Vec<(&'a str, &'a AgentProfile)>, Refusal> {
+        if !site.is_empty() && !self.config.sites.keys().any(|it| it.as_str() == site) {
+            return Err(field_invalid("site", "is not a site of this cluster"));
+        }
+        let agents = self.config.agents.iter().map(|(id, it)| (id.as_str(), it));
+        let visible = agents.filter(|(id, profile)| {
+            (site.is_empty() || profile.site.as_str() == site)
+                && (*id == caller.agent || self.supervises(caller, id))
+        });
+        Ok(visible.collect())
+    }
+
+    /// Describes an agent, who may have been removed from the routing configuration.
+    fn describe(&self, agent: &str) -> v1::ScheduledAgent {
+        let profile = self.profile(agent).ok();
+        v1::ScheduledAgent {
+            id: agent.to_owned(),
+            display_name: profile.map_or(agent, |it| &it.display_name).to_owned(),
+            site: profile.map(|it| it.site.to_string()).unwrap_or_default(),
+        }
+    }
+}

@@ -1,0 +1,346 @@
+//! An agent's own schedule, and its iCalendar feed at `/calendar/FEED.KEY.TAG.ics`.
+//!
+//! `TAG` signs `FEED`, a random ID, with the cluster key `KEY`. The record store therefore holds no
+//! secret, and a forged URL is refused before any record is read.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use axum::extract::{Path, State};
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse as _, Response};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ics::components::Property;
+use jiff::tz::TimeZone;
+use keyring::KeyId;
+use proto_api::v1::Refusal;
+use proto_internal::raft::v1::ForwardCall;
+use requests::methods::Handlers;
+use ring::hmac;
+use service_kit::{CONTROL_GROUP, Entity, Transaction, principal};
+use tokio::sync::Semaphore;
+
+use super::period;
+use crate::model::local_time;
+use crate::setup::Setup;
+use crate::stored::CalendarFeed;
+use crate::v1::{
+    self, ScheduleEntry, ScheduledActivity as Activity, ScheduledPeriod, ScheduledShift,
+    ShiftActivityKind,
+};
+use crate::{DAY_MS, Workforce};
+
+const PURPOSE: &str = "calendar feed";
+const FEED_DAYS_BACK: u64 = 28;
+const FEED_DAYS_AHEAD: u64 = 91;
+/// How many feeds one node builds at the same time.
+const DOWNLOADS_MAX: usize = 16;
+
+pub(super) fn declare(handlers: &mut Handlers<Arc<Workforce>>) {
+    handlers.add::<v1::GetAgentScheduleRequest>(|service, request, call| {
+        Box::pin(get_schedule(service, request, call))
+    });
+    handlers.add::<v1::SetCalendarFeedRequest>(|service, request, call| {
+        Box::pin(set_feed(service, request, call))
+    });
+}
+
+pub(super) fn router(service: Arc<Workforce>) -> axum::Router {
+    let router = axum::Router::new().route("/calendar/{file}", axum::routing::get(download));
+    router.with_state((service, Arc::new(Semaphore::new(DOWNLOADS_MAX))))
+}
+
+impl Entity for CalendarFeed {
+    const KIND: &'static str = "calendar_feed";
+
+    fn id(&self) -> String {
+        self.user.clone()
+    }
+
+    fn index_keys(&self) -> Vec<String> {
+        vec![self.feed_id.clone()]
+    }
+}
+
+fn scheduled(activity: Activity, wall_ms: Range<u64>) -> ScheduledPeriod {
+    ScheduledPeriod {
+        activity: activity.into(),
+        start_wall_ms: wall_ms.start,
+        end_wall_ms: wall_ms.end,
+    }
+}
+
+impl ScheduledShift {
+    pub(super) fn activity(&self) -> Activity {
+        match (self.reserve, self.overtime() == self.wall_ms()) {
+            (true, _) => Activity::Reserve,
+            (_, true) => Activity::Overtime,
+            _ => Activity::Work,
+        }
+    }
+
+    /// Returns the periods whose activity differs from that of the shift, ordered by their start.
+    pub(super) fn parts(&self) -> Vec<ScheduledPeriod> {
+        let mut parts = Vec::from_iter(self.activities.iter().map(|it| {
+            let activity = match it.kind() {
+                ShiftActivityKind::Training => Activity::Training,
+                _ => Activity::Break,
+            };
+            scheduled(activity, it.start_wall_ms..it.end_wall_ms)
+        }));
+        if self.activity() == Activity::Work && self.overtime_minutes > 0 {
+            parts.insert(0, scheduled(Activity::Overtime, self.overtime()));
+        }
+        parts.sort_by_key(|it| it.start_wall_ms);
+        parts
+    }
+
+    fn entry(&self, setup: &Setup, agent: &str) -> ScheduleEntry {
+        ScheduleEntry {
+            agent: Some(setup.describe(agent)),
+            period: Some(scheduled(self.activity(), self.wall_ms())),
+            template: self.template.clone(),
+            parts: self.parts(),
+        }
+    }
+}
+
+impl Workforce {
+    /// Returns an agent's shifts and time off that overlap a period, in order.
+    async fn entries(
+        &self,
+        setup: &Setup,
+        agent: &str,
+        wall_ms: Range<u64>,
+    ) -> Result<Vec<ScheduleEntry>, Refusal> {
+        let shifts = self.shifts_of(agent, wall_ms.clone()).await?;
+        let mut entries = Vec::from_iter(shifts.iter().map(|shift| shift.entry(setup, agent)));
+        for it in self.time_off().await? {
+            if it.agent == agent && it.start_wall_ms < wall_ms.end && wall_ms.start < it.end_wall_ms
+            {
+                entries.push(ScheduleEntry {
+                    agent: Some(setup.describe(agent)),
+                    period: Some(scheduled(
+                        Activity::TimeOff,
+                        it.start_wall_ms..it.end_wall_ms,
+                    )),
+                    ..ScheduleEntry::default()
+                });
+            }
+        }
+        entries.sort_by_key(|entry| entry.period.map(|it| it.start_wall_ms));
+        Ok(entries)
+    }
+
+    fn feed_key(&self, id: KeyId) -> Option<hmac::Key> {
+        let key = self.context.keyring.derive(id, PURPOSE)?;
+        Some(hmac::Key::new(hmac::HMAC_SHA256, &key))
+    }
+
+    /// Returns a feed's URL, preferably at this site. It is only a path if no node has a public URL.
+    fn feed_url(&self, feed_id: &str) -> Option<String> {
+        let (nodes, key_id) = (self.context.cluster.nodes(), self.context.keyring.active());
+        let public = nodes.iter().filter(|node| !node.public_url.is_empty());
+        let node = public.min_by_key(|node| node.site != self.context.site);
+        let origin = node.map_or("", |node| node.public_url.trim_end_matches('/'));
+        let tag = URL_SAFE_NO_PAD.encode(hmac::sign(&self.feed_key(key_id)?, feed_id.as_bytes()));
+        Some(format!("{origin}/calendar/{feed_id}.{key_id}.{tag}.ics"))
+    }
+
+    /// Returns the feed's ID if the file name is genuine.
+    fn verify_feed<'a>(&self, file: &'a str) -> Option<&'a str> {
+        let [feed_id, key_id, tag, "ics"] = Vec::from_iter(file.splitn(4, '.'))[..] else {
+            return None;
+        };
+        let (key, tag) = (
+            self.feed_key(key_id.parse().ok()?)?,
+            URL_SAFE_NO_PAD.decode(tag).ok()?,
+        );
+        hmac::verify(&key, feed_id.as_bytes(), &tag)
+            .ok()
+            .map(|()| feed_id)
+    }
+
+    /// Returns a feed's text, unless it is revoked or its user no longer works as its agent.
+    async fn feed_text(&self, feed_id: &str) -> Result<Option<String>, Refusal> {
+        let found = self
+            .context
+            .store
+            .find::<CalendarFeed>(CONTROL_GROUP, feed_id);
+        let Some(feed) = found.await?.map(|it| it.value) else {
+            return Ok(None);
+        };
+        if self
+            .staff
+            .get(&feed.user)?
+            .is_none_or(|user| user.agent != feed.agent)
+        {
+            return Ok(None);
+        }
+        let (setup, now_ms) = (self.setup().await?, self.now_ms());
+        let wall_ms =
+            now_ms.saturating_sub(FEED_DAYS_BACK * DAY_MS)..now_ms + FEED_DAYS_AHEAD * DAY_MS;
+        let entries = self.entries(&setup, &feed.agent, wall_ms).await?;
+        let zone = (setup.profile(&feed.agent)).map_or(TimeZone::UTC, |it| setup.zone(&it.site));
+        let owner = format!("{}@{}", feed.agent, self.context.cluster_id);
+        Ok(Some(to_icalendar(&entries, &owner, &zone, now_ms)))
+    }
+}
+
+fn title(activity: Activity) -> &'static str {
+    match activity {
+        Activity::Break => "Break",
+        Activity::Training => "Training",
+        Activity::Overtime => "Overtime",
+        Activity::Reserve => "Reserve",
+        Activity::TimeOff => "Time off",
+        Activity::Work | Activity::Unspecified => "Shift",
+    }
+}
+
+/// Formats entries by RFC 5545. A UID names the activity, the local date and the position on that
+/// date, so a shift that moves within its day remains the same event.
+fn to_icalendar(entries: &[ScheduleEntry], owner: &str, zone: &TimeZone, now_ms: u64) -> String {
+    let utc = |wall_ms| {
+        local_time(wall_ms, &TimeZone::UTC)
+            .strftime("%Y%m%dT%H%M%SZ")
+            .to_string()
+    };
+    let clock = |wall_ms| local_time(wall_ms, zone).strftime("%H:%M").to_string();
+    let mut calendar = ics::ICalendar::new("2.0", "-//Antiphon//Schedule//EN");
+    calendar.push(Property::new("X-WR-CALNAME", "Work schedule"));
+    let mut earlier = Vec::new();
+    for entry in entries {
+        let period = entry.period.unwrap_or_default();
+        let day = (
+            period.activity,
+            local_time(period.start_wall_ms, zone).date(),
+        );
+        let position = earlier.iter().filter(|it| **it == day).count();
+        earlier.push(day);
+        let mut event = ics::Event::new(
+            format!("{}-{}-{position}-{owner}", day.1, day.0),
+            utc(now_ms),
+        );
+        event.push(Property::new("DTSTART", utc(period.start_wall_ms)));
+        event.push(Property::new("DTEND", utc(period.end_wall_ms)));
+        let summary = match entry.template.as_str() {
+            "" => title(period.activity()).to_owned(),
+            template => format!("{}: {template}", title(period.activity())),
+        };
+        event.push(Property::new("SUMMARY", ics::escape_text(summary)));
+        let parts = Vec::from_iter(entry.parts.iter().map(|it| {
+            format!(
+                "{} {}-{}",
+                title(it.activity()),
+                clock(it.start_wall_ms),
+                clock(it.end_wall_ms)
+            )
+        }));
+        if !parts.is_empty() {
+            event.push(Property::new(
+                "DESCRIPTION",
+                ics::escape_text(parts.join("\n")),
+            ));
+        }
+        calendar.add_event(event);
+    }
+    calendar.to_string()
+}
+
+pub(super) async fn download(
+    State((service, downloads)): State<(Arc<Workforce>, Arc<Semaphore>)>,
+    Path(file): Path<String>,
+) -> Response {
+    let Some(feed_id) = service.verify_feed(&file) else {
+        return StatusCode::NOT_FOUND.into_response();
+    };
+    let Ok(_permit) = downloads.try_acquire() else {
+        return StatusCode::TOO_MANY_REQUESTS.into_response();
+    };
+    let headers = [
+        (header::CONTENT_TYPE, "text/calendar; charset=utf-8"),
+        (header::CACHE_CONTROL, "no-store"),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+    ];
+    match service.feed_text(feed_id).await {
+        Ok(Some(text)) => (headers, text).into_response(),
+        Ok(None) => StatusCode::NOT_FOUND.into_response(),
+        Err(_) => StatusCode::SERVICE_UNAVAILABLE.into_response(),
+    }
+}
+
+async fn get_schedule(
+    service: &Workforce,
+    request: &v1::GetAgentScheduleRequest,
+    call: &ForwardCall,
+) -> Result<v1::GetAgentScheduleResponse, Refusal> {
+    let (caller, setup) = (principal(call)?, service.setup().await?);
+    let agent = setup.subject(caller, &request.agent)?;
+    let wall_ms = period(
+        "to_wall_ms",
+        request.from_wall_ms..request.to_wall_ms,
+        35 * 24,
+    )?;
+    let profile = setup.profile(agent)?;
+    let mut response = v1::GetAgentScheduleResponse {
+        entries: service.entries(&setup, agent, wall_ms.clone()).await?,
+        time_zone: (setup.zone(&profile.site).iana_name().unwrap_or("UTC")).to_owned(),
+        ..Default::default()
+    };
+    if agent == caller.agent {
+        let feed = service
+            .context
+            .store
+            .get::<CalendarFeed>(CONTROL_GROUP, &caller.name);
+        let feed = feed.await?.filter(|it| it.value.agent == agent);
+        let url = feed.and_then(|it| service.feed_url(&it.value.feed_id));
+        response.calendar_url = url.unwrap_or_default();
+    }
+    if request.include_colleagues {
+        for (other, shifts) in service.published(wall_ms, None).await? {
+            let can_swap = setup.profile(&other).is_ok_and(|it| {
+                it.site == profile.site && setup.uncovered_queue(profile, it).is_none()
+            });
+            if other != agent && can_swap {
+                let shifts = shifts.iter().filter(|it| it.is_swappable(service.now_ms()));
+                response
+                    .colleague_entries
+                    .extend(shifts.map(|shift| ScheduleEntry {
+                        parts: Vec::new(),
+                        ..shift.entry(&setup, &other)
+                    }));
+                response.colleagues.push(setup.describe(&other));
+            }
+        }
+    }
+    Ok(response)
+}
+
+async fn set_feed(
+    service: &Workforce,
+    request: &v1::SetCalendarFeedRequest,
+    call: &ForwardCall,
+) -> Result<v1::SetCalendarFeedResponse, Refusal> {
+    let (caller, context) = (principal(call)?, &service.context);
+    if request.enabled && caller.agent.is_empty() {
+        return Err(super::not_allowed(
+            "only a user who is linked to an agent has a schedule",
+        ));
+    }
+    let rule = || async {
+        let mut writes = Transaction::default();
+        match request.enabled {
+            true => writes.put(&CalendarFeed {
+                user: caller.name.clone(),
+                agent: caller.agent.clone(),
+                feed_id: context.env.random.uuid(),
+            }),
+            false => writes.delete::<CalendarFeed>(&caller.name),
+        };
+        Ok((writes, v1::SetCalendarFeedResponse {}))
+    };
+    let target = (CONTROL_GROUP, request.request_id.as_str());
+    context.store.write(call, target, rule).await
+}

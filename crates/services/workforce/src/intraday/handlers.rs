@@ -1,0 +1,362 @@
+//! The RPCs for requests, and the list of agents who could cover a period.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use futures::{StreamExt as _, TryStreamExt as _};
+use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{field_invalid, not_found, permission_denied};
+use requests::methods::Handlers;
+use requests::validate;
+use service_kit::{CONTROL_GROUP, Entity as _, Order, Scan, Transaction, principal};
+
+use super::changes::{QUARTER_MS, is_on_reserve};
+use super::request::{agent_key, open_key, short_name};
+use super::{not_allowed, period};
+use crate::setup::Setup;
+use crate::stored::{ApprovedTimeOff, RequestRecord};
+use crate::v1::{
+    self, ScheduledShift, ShiftRequestAction as Action, ShiftRequestKind as Kind,
+    ShiftRequestState as State,
+};
+use crate::{DAY_MS, Workforce};
+
+/// Each recipient is an index key, of which a record has at most 32.
+const RECIPIENTS_MAX: usize = 25;
+const NOTE_BYTES_MAX: usize = 500;
+/// The most stored requests for time off and swaps that one agent has made.
+const OWN_REQUESTS_MAX: usize = 200;
+const LISTED_MAX: usize = 500;
+const WORK_HOURS_MAX: u64 = 12;
+const TIME_OFF_HOURS_MAX: u64 = 60 * 24;
+const DAYS_AHEAD_MAX: u64 = 400;
+/// How many agents' rules one call checks at the same time.
+const CONCURRENT_CHECKS: usize = 16;
+
+pub(super) fn declare(handlers: &mut Handlers<Arc<Workforce>>) {
+    handlers.add::<v1::CreateShiftRequestRequest>(|service, request, call| {
+        Box::pin(create(service, request, call))
+    });
+    handlers.add::<v1::AnswerShiftRequestRequest>(|service, request, call| {
+        Box::pin(answer(service, request, call))
+    });
+    handlers.add::<v1::ListShiftRequestsRequest>(|service, request, call| {
+        Box::pin(list(service, request, call))
+    });
+    handlers.add::<v1::ListCoverCandidatesRequest>(|service, request, call| {
+        Box::pin(list_candidates(service, request, call))
+    });
+}
+
+/// Checks a period that must not be over yet.
+fn upcoming(wall_ms: Range<u64>, hours_max: u64, now_ms: u64) -> Result<Range<u64>, Refusal> {
+    if wall_ms.end <= now_ms || wall_ms.end > now_ms + DAYS_AHEAD_MAX * DAY_MS {
+        let problem = format!("must be within the next {DAYS_AHEAD_MAX} days");
+        return Err(field_invalid("end_wall_ms", problem));
+    }
+    period("end_wall_ms", wall_ms, hours_max)
+}
+
+/// Returns what remains of a period of additional work, in whole quarter hours.
+fn work_period(wall_ms: Range<u64>, now_ms: u64) -> Result<Range<u64>, Refusal> {
+    let Range { start, end } = upcoming(wall_ms, WORK_HOURS_MAX, now_ms)?;
+    let start = start.max(now_ms) / QUARTER_MS * QUARTER_MS;
+    Ok(start..end.next_multiple_of(QUARTER_MS))
+}
+
+/// Checks a new request's form and the caller's rights, and returns its record without an ID.
+fn new_record(
+    setup: &Setup,
+    caller: &Principal,
+    request: &v1::CreateShiftRequestRequest,
+    now_ms: u64,
+) -> Result<RequestRecord, Refusal> {
+    validate::max_bytes("note", &request.note, NOTE_BYTES_MAX)?;
+    let (kind, recipients) = (request.kind(), &request.recipients);
+    let (state, count, problem) = match kind {
+        Kind::Unspecified => return Err(field_invalid("kind", "is required")),
+        Kind::TimeOff => (State::Pending, 0..=0, "must be empty"),
+        Kind::Swap => (State::Offered, 1..=1, "must name one colleague"),
+        Kind::Overtime => (
+            State::Offered,
+            1..=RECIPIENTS_MAX,
+            "must name 1 to 25 agents, each once",
+        ),
+        Kind::CallIn => (State::Applied, 1..=1, "must name one agent"),
+    };
+    if !count.contains(&recipients.len())
+        || BTreeSet::from_iter(recipients).len() < recipients.len()
+    {
+        return Err(field_invalid("recipients", problem));
+    }
+    for recipient in recipients {
+        validate::name("recipients", recipient)?;
+        if kind != Kind::Swap && !setup.supervises(caller, recipient) {
+            return Err(permission_denied(format!(
+                "you do not supervise {recipient}"
+            )));
+        }
+        setup.profile(recipient)?;
+    }
+    let wall_ms = request.start_wall_ms..request.end_wall_ms;
+    let subject = || setup.subject(caller, &request.agent);
+    let (agent, wall_ms) = match kind {
+        Kind::TimeOff => (subject()?, upcoming(wall_ms, TIME_OFF_HOURS_MAX, now_ms)?),
+        Kind::Swap => (subject()?, wall_ms),
+        Kind::CallIn => (recipients[0].as_str(), work_period(wall_ms, now_ms)?),
+        _ => ("", work_period(wall_ms, now_ms)?),
+    };
+    Ok(RequestRecord {
+        kind: kind.into(),
+        state: state.into(),
+        agent: agent.to_owned(),
+        recipients: recipients.clone(),
+        awaited: recipients.clone(),
+        start_wall_ms: wall_ms.start,
+        end_wall_ms: wall_ms.end,
+        note: request.note.clone(),
+        created_by: caller.name.clone(),
+        ..RequestRecord::default()
+    })
+}
+
+impl Workforce {
+    async fn scan_requests(&self, scan: Scan) -> Result<Vec<RequestRecord>, Refusal> {
+        let scan = Scan {
+            reverse: true,
+            ..scan
+        };
+        let page = self.context.store.scan(CONTROL_GROUP, scan).await?;
+        Ok(page.items.into_iter().map(|it| it.value).collect())
+    }
+
+    /// Returns the newest requests in which an agent takes part.
+    async fn requests_of(&self, agent: &str) -> Result<Vec<RequestRecord>, Refusal> {
+        let scan = Scan::index_key(RequestRecord::KIND, &agent_key(agent));
+        self.scan_requests(scan).await
+    }
+
+    async fn swappable_shift(&self, agent: &str, start_ms: u64) -> Result<ScheduledShift, Refusal> {
+        let shifts = self
+            .shifts_of(agent, start_ms..start_ms.saturating_add(1))
+            .await?;
+        let is_wanted =
+            |it: &ScheduledShift| it.start_wall_ms == start_ms && it.is_swappable(self.now_ms());
+        shifts.into_iter().find(is_wanted).ok_or_else(|| {
+            not_allowed(format!(
+                "{agent} has no future regular shift that starts at that time"
+            ))
+        })
+    }
+
+    /// Completes a swap with its shifts, and refuses one that could not be approved now.
+    async fn prepare_swap(
+        &self,
+        setup: &Setup,
+        record: &mut RequestRecord,
+        return_start_ms: u64,
+    ) -> Result<(), Refusal> {
+        let (agent, colleague) = (&record.agent, &record.recipients[0]);
+        if agent == colleague || setup.profile(agent)?.site != setup.profile(colleague)?.site {
+            return Err(field_invalid(
+                "recipients",
+                "must name a colleague at the same site",
+            ));
+        }
+        let shift = self.swappable_shift(agent, record.start_wall_ms).await?;
+        if return_start_ms > 0 {
+            record.return_shift = Some(self.swappable_shift(colleague, return_start_ms).await?);
+        }
+        (record.end_wall_ms, record.shift) = (shift.end_wall_ms, Some(shift));
+        self.apply(setup, record, &mut Transaction::default()).await
+    }
+
+    /// Refuses time off that overlaps the agent's other time off, and requests beyond the limit.
+    async fn check_own_requests(&self, new: &RequestRecord) -> Result<(), Refusal> {
+        let mut own = self.requests_of(&new.agent).await?;
+        own.retain(|it| it.agent == new.agent && matches!(it.kind(), Kind::TimeOff | Kind::Swap));
+        if own.len() >= OWN_REQUESTS_MAX {
+            let message = format!(
+                "{} has reached the limit of {OWN_REQUESTS_MAX} requests",
+                new.agent
+            );
+            return Err(not_allowed(message));
+        }
+        let overlaps = |it: &RequestRecord| {
+            [it.kind(), new.kind()] == [Kind::TimeOff; 2]
+                && matches!(it.state(), State::Pending | State::Applied)
+                && it.start_wall_ms.max(new.start_wall_ms) < it.end_wall_ms.min(new.end_wall_ms)
+        };
+        match own.iter().any(overlaps) {
+            true => Err(not_allowed(
+                "time off was already requested for a part of that period",
+            )),
+            false => Ok(()),
+        }
+    }
+}
+
+async fn create(
+    service: &Workforce,
+    request: &v1::CreateShiftRequestRequest,
+    call: &ForwardCall,
+) -> Result<v1::CreateShiftRequestResponse, Refusal> {
+    let (caller, context) = (principal(call)?, &service.context);
+    let rule = || async {
+        let (setup, now_ms) = (service.setup().await?, service.now_ms());
+        let mut record = new_record(&setup, caller, request, now_ms)?;
+        record.id = format!("{now_ms:011x}{:04x}", context.env.random.below(1 << 16));
+        let mut writes = Transaction::default();
+        match record.kind() {
+            Kind::TimeOff => service.check_own_requests(&record).await?,
+            Kind::Swap => {
+                service.check_own_requests(&record).await?;
+                (service.prepare_swap(&setup, &mut record, request.return_start_wall_ms)).await?;
+            }
+            Kind::CallIn => {
+                let (agent, wall_ms) = (&record.agent, record.start_wall_ms..record.end_wall_ms);
+                if !is_on_reserve(
+                    setup.profile(agent)?,
+                    &service.shifts_of(agent, wall_ms).await?,
+                ) {
+                    let message =
+                        format!("{agent} is not on the reserve list; offer overtime instead");
+                    return Err(not_allowed(message));
+                }
+                service.apply(&setup, &record, &mut writes).await?;
+            }
+            _ => {}
+        }
+        writes.create(&record).event(record.event(caller));
+        let request = Some(record.view(&setup, caller, now_ms));
+        Ok((writes, v1::CreateShiftRequestResponse { request }))
+    };
+    let target = (CONTROL_GROUP, request.request_id.as_str());
+    context.store.write(call, target, rule).await
+}
+
+async fn answer(
+    service: &Workforce,
+    request: &v1::AnswerShiftRequestRequest,
+    call: &ForwardCall,
+) -> Result<v1::AnswerShiftRequestResponse, Refusal> {
+    let (caller, store, action) = (principal(call)?, &service.context.store, request.action());
+    validate::name("id", &request.id)?;
+    if action == Action::Unspecified {
+        return Err(field_invalid("action", "is required"));
+    }
+    let rule = || async {
+        let (setup, now_ms) = (service.setup().await?, service.now_ms());
+        let read = store
+            .get::<RequestRecord>(CONTROL_GROUP, &request.id)
+            .await?;
+        let read = read
+            .filter(|it| it.value.involves(caller) || it.value.is_supervised_by(&setup, caller));
+        let read = read.ok_or_else(|| not_found(RequestRecord::KIND, &request.id))?;
+        let (mut record, before) = (read.value.clone(), read.value.state_at(now_ms));
+        if !record.actions(&setup, caller, now_ms).contains(&action) {
+            let [action, state] = [action.as_str_name(), before.as_str_name()].map(short_name);
+            return Err(not_allowed(format!(
+                "you cannot {action} this request, which is {state}"
+            )));
+        }
+        record.answer(action, caller);
+        let mut writes = Transaction::default();
+        match (before, record.state()) {
+            (State::Offered | State::Pending, State::Applied) => {
+                if record.kind() == Kind::Overtime {
+                    record.start_wall_ms =
+                        record.start_wall_ms.max(now_ms / QUARTER_MS * QUARTER_MS);
+                }
+                service.apply(&setup, &record, &mut writes).await?;
+            }
+            (State::Applied, State::Canceled) => _ = writes.delete::<ApprovedTimeOff>(&record.id),
+            _ => {}
+        }
+        if record.state() != before {
+            writes.event(record.event(caller));
+        }
+        writes.update(&read, &record);
+        let request = Some(record.view(&setup, caller, now_ms));
+        Ok((writes, v1::AnswerShiftRequestResponse { request }))
+    };
+    (store.write(call, (CONTROL_GROUP, &request.request_id), rule)).await
+}
+
+async fn list(
+    service: &Workforce,
+    request: &v1::ListShiftRequestsRequest,
+    call: &ForwardCall,
+) -> Result<v1::ListShiftRequestsResponse, Refusal> {
+    let (caller, setup, now_ms) = (principal(call)?, service.setup().await?, service.now_ms());
+    let mut found = service.requests_of(&caller.agent).await?;
+    if caller.role() != Role::Agent && !request.own_only {
+        let open = Scan {
+            start: open_key(now_ms),
+            ..Scan::prefix(RequestRecord::KIND, Order::IndexKey, "open/")
+        };
+        found.extend(service.scan_requests(open).await?);
+        if !request.awaiting_only {
+            let newest = Scan::prefix(RequestRecord::KIND, Order::Id, "");
+            found.extend(service.scan_requests(newest).await?);
+        }
+        found.retain(|it| it.involves(caller) || it.is_supervised_by(&setup, caller));
+    }
+    let awaits = |it: &v1::ShiftRequest| it.actions().any(|action| action != Action::Cancel);
+    let sorted = BTreeMap::from_iter(found.iter().map(|it| {
+        let view = it.view(&setup, caller, now_ms);
+        (Reverse((awaits(&view), it.is_open(now_ms), &it.id)), view)
+    }));
+    let awaiting = sorted.values().filter(|it| awaits(it)).count();
+    let count = if request.awaiting_only {
+        awaiting
+    } else {
+        LISTED_MAX
+    };
+    Ok(v1::ListShiftRequestsResponse {
+        requests: sorted.into_values().take(count.min(LISTED_MAX)).collect(),
+        awaiting: awaiting as u32,
+    })
+}
+
+async fn list_candidates(
+    service: &Workforce,
+    request: &v1::ListCoverCandidatesRequest,
+    call: &ForwardCall,
+) -> Result<v1::ListCoverCandidatesResponse, Refusal> {
+    let (caller, setup) = (principal(call)?, &service.setup().await?);
+    let wall_ms = &work_period(request.start_wall_ms..request.end_wall_ms, service.now_ms())?;
+    let published = service.published(wall_ms.clone(), None).await?;
+    let mut checks = Vec::new();
+    for (agent, profile) in setup.visible(caller, &request.site)? {
+        let shifts = published.get(agent).map_or(&[][..], Vec::as_slice);
+        let reserve = is_on_reserve(profile, shifts);
+        if !(reserve || published.contains_key(agent)) || shifts.iter().any(|it| !it.reserve) {
+            continue;
+        }
+        checks.push(async move {
+            let mut unused = Transaction::default();
+            let obstacle = match service
+                .add_work(setup, agent, wall_ms.clone(), &mut unused)
+                .await
+            {
+                Ok(()) => String::new(),
+                Err(refused) if refused.reason() == ErrorReason::NotAllowed => refused.message,
+                Err(refused) => return Err(refused),
+            };
+            let agent = Some(setup.describe(agent));
+            Ok(v1::CoverCandidate {
+                agent,
+                reserve,
+                obstacle,
+            })
+        });
+    }
+    let checked = futures::stream::iter(checks).buffered(CONCURRENT_CHECKS);
+    let mut candidates: Vec<v1::CoverCandidate> = checked.try_collect().await?;
+    candidates.sort_by_key(|it| (!it.obstacle.is_empty(), !it.reserve));
+    Ok(v1::ListCoverCandidatesResponse { candidates })
+}

@@ -1,0 +1,663 @@
+//! Tests of `IntradayService` and of the calendar feed, with a fake history of statuses.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use axum::extract::{Path, State as Shared};
+use platform::WallClock as _;
+use platform::memory::ManualClock;
+use proto_api::rpc::{Rpc, decode_response};
+use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
+use proto_internal::raft::v1::ForwardCall;
+use requests::methods::{Dispatch, MethodTable};
+use service_kit::agent_plans::AgentDuty;
+use service_kit::testing::{self, FixedCluster, FixedStaff};
+use service_kit::{
+    AgentTotals, CONTROL_GROUP, HandledConversation, History, HistoryRows, QueueDemand,
+    RegionWaits, Registry, StatusPeriod, Transaction,
+};
+
+use crate::stored::{AgentWeek, ShiftList};
+use crate::v1::{
+    self, ScheduledActivity as Activity, ShiftRequestAction as Action, ShiftRequestKind as Kind,
+    ShiftRequestState as State,
+};
+use crate::{DAY_MS, HOUR_MS, MINUTE_MS, Workforce};
+
+const STAFF: FixedStaff = FixedStaff(&[
+    ("ann", Role::Agent),
+    ("ben", Role::Agent),
+    ("cai", Role::Agent),
+    ("rex", Role::Agent),
+    ("sue", Role::Supervisor),
+]);
+const ROUTING: &str = r#"
+site.fra = { name = "Frankfurt", time_zone = "Europe/Berlin" }
+language = { en = "English", de = "German" }
+channel.web = {}
+channel_account.website = { channel = "web", site = "fra", queue = "help" }
+queue.help = { languages = { en = 1 } }
+queue.hilfe = { languages = { de = 1 } }
+agent.ann = { name = "=Ann;+1", site = "fra", languages = { en = 5, de = 5 } }
+agent.ben = { name = "Ben", site = "fra", languages = { en = 5, de = 5 } }
+agent.cai = { name = "Cai", site = "fra", languages = { en = 5 } }
+agent.rex = { name = "Rex", site = "fra", languages = { en = 5 }, pool = "reserve" }
+"#;
+
+/// Returns an hour in Frankfurt, on a day counted from Monday, 18 January 2027.
+fn at(day: u64, hour: u64) -> u64 {
+    (20_836 + day) * DAY_MS + hour * HOUR_MS - HOUR_MS
+}
+
+/// Returns a shift of eight hours, whose fifth hour is an unpaid break.
+fn shift(day: u64, hour: u64) -> v1::ScheduledShift {
+    v1::ScheduledShift {
+        start_wall_ms: at(day, hour),
+        end_wall_ms: at(day, hour + 8),
+        activities: vec![v1::ShiftActivity {
+            kind: v1::ShiftActivityKind::Break.into(),
+            start_wall_ms: at(day, hour + 4),
+            end_wall_ms: at(day, hour + 5),
+            ..Default::default()
+        }],
+        ..Default::default()
+    }
+}
+
+fn request(kind: Kind, recipients: &[&str], wall_ms: Range<u64>) -> v1::CreateShiftRequestRequest {
+    v1::CreateShiftRequestRequest {
+        kind: kind.into(),
+        recipients: recipients.iter().map(ToString::to_string).collect(),
+        start_wall_ms: wall_ms.start,
+        end_wall_ms: wall_ms.end,
+        ..Default::default()
+    }
+}
+
+fn swap(colleague: &str, give_ms: u64, take_ms: u64) -> v1::CreateShiftRequestRequest {
+    v1::CreateShiftRequestRequest {
+        return_start_wall_ms: take_ms,
+        ..request(Kind::Swap, &[colleague], give_ms..0)
+    }
+}
+
+/// Ann is 24 minutes late on Monday, pauses for 4 minutes, takes her break and stays an hour longer.
+struct Statuses(&'static [&'static str]);
+
+#[async_trait::async_trait]
+impl History for Statuses {
+    async fn demand(&self, _: &str, _: Range<u64>) -> Result<HistoryRows<QueueDemand>, Refusal> {
+        unreachable!()
+    }
+
+    async fn waits(&self, _: Range<u64>) -> Result<HistoryRows<RegionWaits>, Refusal> {
+        unreachable!()
+    }
+
+    async fn handled(&self, _: Range<u64>) -> Result<HistoryRows<HandledConversation>, Refusal> {
+        unreachable!()
+    }
+
+    async fn agent_totals(&self, _: Range<u64>) -> Result<HistoryRows<AgentTotals>, Refusal> {
+        unreachable!()
+    }
+
+    async fn statuses(
+        &self,
+        _: Option<&str>,
+        _: Range<u64>,
+    ) -> Result<HistoryRows<StatusPeriod>, Refusal> {
+        let times = [24, 60, 64, 240, 300, 540].map(|minutes| at(0, 8) + minutes * MINUTE_MS);
+        let rows = times
+            .windows(2)
+            .enumerate()
+            .map(|(index, pair)| StatusPeriod {
+                agent: "ann".to_owned(),
+                wall_ms: pair[0]..pair[1],
+                is_ready: index % 2 == 0,
+            });
+        Ok(HistoryRows {
+            rows: rows.collect(),
+            missing_sites: self.0.iter().map(ToString::to_string).collect(),
+            has_sample: false,
+        })
+    }
+}
+
+struct Fixture {
+    service: Arc<Workforce>,
+    clock: ManualClock,
+    methods: MethodTable,
+    _history: Arc<dyn History>,
+}
+
+impl Fixture {
+    /// Starts at the beginning of a published week. The statuses of `missing_sites` are unknown.
+    async fn start(missing_sites: &'static [&'static str]) -> Self {
+        let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+        clock.advance_ms(at(0, 0) - clock.now_ms());
+        env.clock = Arc::new(clock.clone());
+        let (mut context, _) = testing::context(env, config::Config::default());
+        let routing = codec::routing_toml::parse(ROUTING).unwrap();
+        context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
+        let history: Arc<dyn History> = Arc::new(Statuses(missing_sites));
+        context.links.history.set(&history);
+        let mut writes = Transaction::default();
+        for (agent, shifts) in [
+            ("ann", vec![shift(0, 8), shift(1, 8), shift(2, 8)]),
+            ("ben", vec![shift(0, 9), shift(1, 9), shift(3, 22)]),
+            ("cai", vec![]),
+        ] {
+            writes.put(&AgentWeek {
+                week: "2027-01-18".to_owned(),
+                agent: agent.to_owned(),
+                published: Some(ShiftList { shifts }),
+                ..Default::default()
+            });
+        }
+        context.store.commit(CONTROL_GROUP, writes).await.unwrap();
+        let (staff, mut registry) = (Arc::new(STAFF), Registry::default());
+        let service = Arc::new(Workforce { context, staff });
+        super::register(&service, &mut registry);
+        Self {
+            service,
+            clock,
+            methods: registry.methods,
+            _history: history,
+        }
+    }
+
+    fn advance_to(&self, wall_ms: u64) {
+        self.clock.advance_ms(wall_ms - self.clock.now_ms());
+    }
+
+    async fn call_as<R: Rpc>(
+        &self,
+        caller: Principal,
+        mut request: R,
+    ) -> Result<R::Response, Refusal> {
+        if let Some(id) = request.request_id_mut() {
+            *id = self.service.context.env.random.uuid();
+        }
+        let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
+            panic!("services run on the edge");
+        };
+        let call = ForwardCall {
+            principal: Some(Box::new(caller)),
+            ..ForwardCall::new(&request)
+        };
+        decode_response(handlers.call(&call).await)
+    }
+
+    async fn call<R: Rpc>(&self, user: &str, request: R) -> Result<R::Response, Refusal> {
+        self.call_as(STAFF.principal(user), request).await
+    }
+
+    async fn create(
+        &self,
+        user: &str,
+        request: v1::CreateShiftRequestRequest,
+    ) -> Result<String, Refusal> {
+        Ok(self.call(user, request).await?.request.unwrap().id)
+    }
+
+    async fn answer(&self, user: &str, id: &str, action: Action) -> Result<State, Refusal> {
+        let request = v1::AnswerShiftRequestRequest {
+            id: id.to_owned(),
+            action: action.into(),
+            ..Default::default()
+        };
+        Ok(self.call(user, request).await?.request.unwrap().state())
+    }
+
+    async fn list(&self, user: &str) -> v1::ListShiftRequestsResponse {
+        self.call(user, v1::ListShiftRequestsRequest::default())
+            .await
+            .unwrap()
+    }
+
+    async fn schedule(&self, user: &str, wall_ms: Range<u64>) -> v1::GetAgentScheduleResponse {
+        let request = v1::GetAgentScheduleRequest {
+            from_wall_ms: wall_ms.start,
+            to_wall_ms: wall_ms.end,
+            include_colleagues: true,
+            ..Default::default()
+        };
+        self.call(user, request).await.unwrap()
+    }
+
+    /// Returns the activities of an agent's day, with their local hours.
+    async fn day(&self, user: &str, day: u64) -> Vec<(Activity, Range<u64>)> {
+        let entries = self.schedule(user, at(day, 0)..at(day, 24)).await.entries;
+        let hour = |wall_ms| (wall_ms - at(day, 0)) / HOUR_MS;
+        let periods = entries.into_iter().map(|entry| entry.period.unwrap());
+        periods
+            .map(|it| (it.activity(), hour(it.start_wall_ms)..hour(it.end_wall_ms)))
+            .collect()
+    }
+
+    async fn set_feed(&self, enabled: bool) -> String {
+        let request = v1::SetCalendarFeedRequest {
+            enabled,
+            ..Default::default()
+        };
+        self.call("ann", request).await.unwrap();
+        self.schedule("ann", 0..1).await.calendar_url
+    }
+
+    async fn payroll(&self, first: &str, last: &str) -> Result<v1::ExportPayrollResponse, Refusal> {
+        let request = v1::ExportPayrollRequest {
+            first_date: first.to_owned(),
+            last_date: last.to_owned(),
+            site: String::new(),
+        };
+        self.call("sue", request).await
+    }
+}
+
+async fn download(service: &Arc<Workforce>, url: &str) -> Result<String, u16> {
+    let state = Shared((service.clone(), Arc::new(tokio::sync::Semaphore::new(1))));
+    let file = url
+        .strip_prefix("https://fra.example.com/calendar/")
+        .unwrap();
+    let response = super::calendar::download(state, Path(file.to_owned())).await;
+    if !response.status().is_success() {
+        return Err(response.status().as_u16());
+    }
+    let body = axum::body::to_bytes(response.into_body(), 1 << 20).await;
+    Ok(String::from_utf8(body.unwrap().into()).unwrap())
+}
+
+#[track_caller]
+fn assert_refused<T: std::fmt::Debug>(result: Result<T, Refusal>, reason: ErrorReason, text: &str) {
+    let refused = result.unwrap_err();
+    assert!(
+        refused.reason() == reason && refused.message.contains(text),
+        "{refused:?}"
+    );
+}
+
+#[tokio::test]
+async fn approved_time_off_is_cut_out_of_the_shift() {
+    let fixture = Fixture::start(&[]).await;
+    let wanted = request(Kind::TimeOff, &[], at(1, 10)..at(1, 12));
+    let id = fixture.create("ann", wanted.clone()).await.unwrap();
+    assert_refused(
+        fixture.create("ann", wanted).await,
+        ErrorReason::NotAllowed,
+        "already",
+    );
+    assert_refused(
+        fixture.answer("ann", &id, Action::Approve).await,
+        ErrorReason::NotAllowed,
+        "cannot approve",
+    );
+    assert_refused(
+        fixture.answer("ben", &id, Action::Cancel).await,
+        ErrorReason::NotFound,
+        "",
+    );
+    assert_eq!(fixture.list("sue").await.awaiting, 1);
+    assert_eq!(
+        fixture.answer("sue", &id, Action::Approve).await,
+        Ok(State::Applied)
+    );
+    let expected = [
+        (Activity::Work, 8..10),
+        (Activity::TimeOff, 10..12),
+        (Activity::Work, 12..16),
+    ];
+    assert_eq!(fixture.day("ann", 1).await, expected);
+    assert_eq!(
+        fixture.answer("ann", &id, Action::Cancel).await,
+        Ok(State::Canceled)
+    );
+    assert_eq!(fixture.day("ann", 1).await.len(), 2);
+}
+
+#[tokio::test]
+async fn a_swap_needs_the_colleague_and_then_a_supervisor() {
+    let fixture = Fixture::start(&[]).await;
+    let id = fixture
+        .create("ann", swap("ben", at(1, 8), at(1, 9)))
+        .await
+        .unwrap();
+    assert_refused(
+        fixture.answer("sue", &id, Action::Approve).await,
+        ErrorReason::NotAllowed,
+        "offered",
+    );
+    assert_eq!(fixture.list("ben").await.awaiting, 1);
+    assert_eq!(
+        fixture.answer("ben", &id, Action::Accept).await,
+        Ok(State::Pending)
+    );
+    assert_eq!(fixture.day("ann", 1).await, [(Activity::Work, 8..16)]);
+    assert_eq!(
+        fixture.answer("sue", &id, Action::Approve).await,
+        Ok(State::Applied)
+    );
+    assert_eq!(fixture.day("ann", 1).await, [(Activity::Work, 9..17)]);
+    assert_eq!(fixture.day("ben", 1).await, [(Activity::Work, 8..16)]);
+    let duties = fixture
+        .service
+        .context
+        .store
+        .local_control()
+        .all::<AgentDuty>()
+        .unwrap();
+    let starts = duties.iter().map(|it| it.value.shifts[1].start_wall_ms);
+    assert_eq!(Vec::from_iter(starts), [at(1, 9), at(1, 8)]);
+}
+
+#[tokio::test]
+async fn a_swap_is_checked_again_at_approval() {
+    let fixture = Fixture::start(&[]).await;
+    let id = fixture
+        .create("ann", swap("ben", at(2, 8), 0))
+        .await
+        .unwrap();
+    fixture.answer("ben", &id, Action::Accept).await.unwrap();
+    let late = fixture
+        .create(
+            "sue",
+            request(Kind::Overtime, &["ben"], at(1, 17)..at(1, 22)),
+        )
+        .await;
+    fixture
+        .answer("ben", &late.unwrap(), Action::Accept)
+        .await
+        .unwrap();
+    assert_refused(
+        fixture.answer("sue", &id, Action::Approve).await,
+        ErrorReason::NotAllowed,
+        "rest",
+    );
+    assert_eq!(fixture.day("ann", 2).await, [(Activity::Work, 8..16)]);
+
+    let off = fixture
+        .create("ann", request(Kind::TimeOff, &[], at(2, 15)..at(2, 16)))
+        .await;
+    fixture
+        .answer("sue", &off.unwrap(), Action::Approve)
+        .await
+        .unwrap();
+    assert_refused(
+        fixture.answer("sue", &id, Action::Approve).await,
+        ErrorReason::NotAllowed,
+        "has changed",
+    );
+    fixture.advance_to(at(2, 8));
+    assert_refused(
+        fixture.answer("sue", &id, Action::Approve).await,
+        ErrorReason::NotAllowed,
+        "expired",
+    );
+}
+
+#[tokio::test]
+async fn a_swap_needs_a_colleague_with_the_skills() {
+    let fixture = Fixture::start(&[]).await;
+    assert_refused(
+        fixture.create("ann", swap("cai", at(1, 8), 0)).await,
+        ErrorReason::NotAllowed,
+        "hilfe",
+    );
+    let colleagues = fixture.schedule("ann", at(0, 0)..at(7, 0)).await.colleagues;
+    assert_eq!(Vec::from_iter(colleagues.iter().map(|it| &it.id)), ["ben"]);
+}
+
+#[tokio::test]
+async fn the_first_agent_to_accept_within_the_rules_gets_the_overtime() {
+    let fixture = Fixture::start(&[]).await;
+    let offer = request(Kind::Overtime, &["ann", "ben", "cai"], at(1, 17)..at(1, 22));
+    let id = fixture.create("sue", offer).await.unwrap();
+    assert_eq!(fixture.list("cai").await.requests[0].recipients.len(), 1);
+    assert_refused(
+        fixture.answer("ann", &id, Action::Accept).await,
+        ErrorReason::NotAllowed,
+        "rest",
+    );
+    let (ben, cai) = tokio::join!(
+        fixture.answer("ben", &id, Action::Accept),
+        fixture.answer("cai", &id, Action::Accept)
+    );
+    assert_eq!(ben, Ok(State::Applied));
+    assert_refused(cai, ErrorReason::NotAllowed, "applied");
+    assert_eq!(
+        fixture.day("ben", 1).await,
+        [(Activity::Work, 9..17), (Activity::Overtime, 17..22)]
+    );
+    assert_eq!(fixture.day("cai", 1).await, []);
+}
+
+#[tokio::test]
+async fn an_offer_is_declined_once_everyone_has_declined() {
+    let fixture = Fixture::start(&[]).await;
+    let offer = request(Kind::Overtime, &["ann", "ben"], at(5, 9)..at(5, 11));
+    let id = fixture.create("sue", offer).await.unwrap();
+    assert_eq!(
+        fixture.answer("ann", &id, Action::Decline).await,
+        Ok(State::Offered)
+    );
+    assert_eq!(
+        fixture.answer("ben", &id, Action::Decline).await,
+        Ok(State::Declined)
+    );
+}
+
+#[tokio::test]
+async fn only_reserve_agents_are_called_in() {
+    let fixture = Fixture::start(&[]).await;
+    let (start_wall_ms, end_wall_ms) = (at(0, 0) - HOUR_MS, at(0, 2));
+    let listed = v1::ListCoverCandidatesRequest {
+        start_wall_ms,
+        end_wall_ms,
+        site: "fra".to_owned(),
+    };
+    let candidates = fixture.call("sue", listed).await.unwrap().candidates;
+    let summary = candidates
+        .iter()
+        .map(|it| (it.reserve, it.obstacle.is_empty()));
+    assert_eq!(
+        Vec::from_iter(summary),
+        [(true, true), (false, true), (false, false), (false, false)]
+    );
+    let call_in = |agent| request(Kind::CallIn, &[agent], start_wall_ms..end_wall_ms);
+    assert_refused(
+        fixture.create("sue", call_in("cai")).await,
+        ErrorReason::NotAllowed,
+        "reserve list",
+    );
+    let id = fixture.create("sue", call_in("rex")).await.unwrap();
+    assert_eq!(fixture.day("rex", 0).await, [(Activity::Overtime, 0..2)]);
+    assert_eq!(fixture.list("rex").await.awaiting, 1);
+    assert_eq!(
+        fixture.answer("rex", &id, Action::Accept).await,
+        Ok(State::Applied)
+    );
+    assert_eq!(fixture.list("rex").await.awaiting, 0);
+}
+
+#[tokio::test]
+async fn callers_reach_only_their_own_agents() {
+    let fixture = Fixture::start(&[]).await;
+    let mut off = request(Kind::TimeOff, &[], at(1, 0)..at(2, 0));
+    off.agent = "ann".to_owned();
+    assert_refused(
+        fixture.create("ben", off.clone()).await,
+        ErrorReason::PermissionDenied,
+        "",
+    );
+    let overtime = request(Kind::Overtime, &["ben"], at(5, 9)..at(5, 11));
+    assert_refused(
+        fixture.create("ben", overtime).await,
+        ErrorReason::PermissionDenied,
+        "",
+    );
+    fixture.create("sue", off).await.unwrap();
+    assert_eq!(fixture.list("ben").await.requests, []);
+    let list = v1::ListShiftRequestsRequest::default();
+    let elsewhere = Principal {
+        sites: vec!["sha".to_owned()],
+        ..STAFF.principal("sue")
+    };
+    assert_eq!(fixture.call_as(elsewhere, list).await.unwrap().requests, []);
+    let herself = Principal {
+        agent: "ann".to_owned(),
+        ..STAFF.principal("sue")
+    };
+    let own = fixture.call_as(herself, list).await.unwrap().requests;
+    assert_eq!(Vec::from_iter(own[0].actions()), [Action::Cancel]);
+}
+
+#[tokio::test]
+async fn malformed_requests_are_refused() {
+    let fixture = Fixture::start(&[]).await;
+    for invalid in [
+        request(Kind::Unspecified, &[], at(1, 0)..at(2, 0)),
+        request(Kind::TimeOff, &[], at(2, 0)..at(1, 0)),
+        request(Kind::TimeOff, &[], 0..u64::MAX),
+        request(Kind::TimeOff, &[], 1..2),
+        request(Kind::Swap, &[], at(1, 8)..0),
+        swap("ann", at(1, 8), 0),
+    ] {
+        assert_refused(
+            fixture.create("ann", invalid).await,
+            ErrorReason::FieldInvalid,
+            "",
+        );
+    }
+    assert_refused(
+        fixture.create("ann", swap("ben", u64::MAX, 0)).await,
+        ErrorReason::NotAllowed,
+        "no future",
+    );
+    assert_refused(
+        fixture.payroll("2027-01-01", "2027-02-01").await,
+        ErrorReason::FieldInvalid,
+        "31 days",
+    );
+}
+
+#[tokio::test]
+async fn adherence_forgives_only_short_deviations() {
+    let fixture = Fixture::start(&[]).await;
+    fixture.advance_to(at(0, 12) + 2_000);
+    let rows = fixture
+        .call("sue", v1::GetAdherenceRequest::default())
+        .await
+        .unwrap()
+        .agents;
+    let [ben, ann] = &rows[..] else {
+        panic!("{rows:?}")
+    };
+    assert_eq!(
+        (ben.status(), ben.deviating_since_wall_ms, ben.today),
+        (v1::ObservedStatus::SignedOut, at(0, 9), Some(0.0))
+    );
+    assert_eq!(
+        (ann.activity(), ann.status(), ann.deviating_since_wall_ms),
+        (Activity::Break, v1::ObservedStatus::NotReady, 0)
+    );
+    assert!((ann.today.unwrap() - 0.9).abs() < 1e-6);
+    let own = fixture
+        .call("ann", v1::GetAdherenceRequest::default())
+        .await;
+    assert_eq!(own.unwrap().agents, rows[1..]);
+
+    fixture.advance_to(at(1, 0));
+    let schedules = fixture.service.context.links.schedules.get().unwrap();
+    let expected = [("ann".to_owned(), 0.95), ("ben".to_owned(), 0.125)];
+    assert_eq!(
+        schedules.adherence(at(0, 0)..at(7, 0)).await.unwrap(),
+        expected
+    );
+}
+
+#[tokio::test]
+async fn payroll_splits_a_night_shift_at_midnight_and_escapes_formulas() {
+    let fixture = Fixture::start(&[]).await;
+    let id = fixture
+        .create(
+            "sue",
+            request(Kind::Overtime, &["ann"], at(0, 16)..at(0, 18)),
+        )
+        .await;
+    fixture
+        .answer("ann", &id.unwrap(), Action::Accept)
+        .await
+        .unwrap();
+    fixture.advance_to(at(7, 0));
+    let csv = fixture
+        .payroll("2027-01-18", "2027-01-21")
+        .await
+        .unwrap()
+        .csv;
+    let expected = [
+        "ann,'=Ann;'+1,fra,2027-01-18,2027-01-21,21.00,2.00,0.00,6.60,1.00,0.00,0.00",
+        "ben,Ben,fra,2027-01-18,2027-01-21,16.00,0.00,2.00,0.00,0.00,0.00,0.00",
+    ];
+    assert_eq!(Vec::from_iter(csv.lines().skip(1)), expected);
+    let friday = fixture.payroll("2027-01-22", "2027-01-22").await.unwrap();
+    assert_eq!(friday.rows[0].scheduled.unwrap().night, 5.0);
+}
+
+#[tokio::test]
+async fn a_missing_site_gives_unknown_figures_instead_of_zeros() {
+    let fixture = Fixture::start(&["fra"]).await;
+    fixture.advance_to(at(0, 12));
+    let live = fixture
+        .call("sue", v1::GetAdherenceRequest::default())
+        .await
+        .unwrap();
+    assert_eq!((live.agents[0].today, live.agents[0].status), (None, 0));
+    let payroll = fixture.payroll("2027-01-18", "2027-01-18").await.unwrap();
+    assert!(payroll.csv.ends_with("7.00,0.00,0.00,,,,\n") && payroll.missing_sites == ["fra"]);
+}
+
+#[tokio::test]
+async fn a_feed_keeps_its_uids_when_a_shift_moves() {
+    let fixture = Fixture::start(&[]).await;
+    let url = fixture.set_feed(true).await;
+    let before = download(&fixture.service, &url).await.unwrap();
+    let id = fixture
+        .create("ann", swap("ben", at(1, 8), at(1, 9)))
+        .await
+        .unwrap();
+    fixture.answer("ben", &id, Action::Accept).await.unwrap();
+    fixture.answer("sue", &id, Action::Approve).await.unwrap();
+    let after = download(&fixture.service, &url).await.unwrap();
+    assert!(
+        before.contains("DTSTART:20270119T070000Z\r\n")
+            && after.contains("DTSTART:20270119T080000Z\r\n")
+    );
+    let uids = |text: &str| {
+        Vec::from_iter(
+            text.lines()
+                .filter(|it| it.starts_with("UID"))
+                .map(str::to_owned),
+        )
+    };
+    assert_eq!((uids(&before).len(), uids(&before)), (3, uids(&after)));
+}
+
+#[tokio::test]
+async fn a_feed_stops_when_it_is_replaced_or_revoked_or_its_user_is_disabled() {
+    let fixture = Fixture::start(&[]).await;
+    let (service, old) = (&fixture.service, fixture.set_feed(true).await);
+    let url = fixture.set_feed(true).await;
+    assert_eq!(download(service, &old).await, Err(404));
+    assert_eq!(
+        download(service, &url.replace(".ics", "A.ics")).await,
+        Err(404)
+    );
+    assert!(download(service, &url).await.is_ok());
+    let (context, staff) = (service.context.clone(), Arc::new(FixedStaff(&[])));
+    assert_eq!(
+        download(&Arc::new(Workforce { context, staff }), &url).await,
+        Err(404)
+    );
+    assert_eq!(fixture.set_feed(false).await, "");
+    assert_eq!(download(service, &url).await, Err(404));
+}

@@ -1,0 +1,181 @@
+//! The stored records, and the arithmetic of weeks and shifts.
+
+use std::fmt;
+use std::ops::Range;
+
+use jiff::civil::{Date, Time, Weekday};
+use jiff::tz::TimeZone;
+use jiff::{Span, Timestamp};
+use proto_api::v1::Refusal;
+use requests::errors::field_invalid;
+use service_kit::Entity;
+
+use crate::stored::{AgentWeek, ApprovedTimeOff, ShiftList};
+use crate::v1::{ScheduledShift, ShiftActivityKind};
+use crate::{DAY_MS, MINUTE_MS};
+
+/// How long shifts and time off are kept after they have ended, which covers a quarter's payroll.
+pub(crate) const RETENTION_MS: u64 = 120 * DAY_MS;
+
+/// A week, identified by its Monday.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Week(pub(crate) Date);
+
+impl Week {
+    /// Parses a Monday such as `2027-01-18`.
+    pub(crate) fn parse(field: &str, text: &str) -> Result<Self, Refusal> {
+        let is_valid =
+            |date: &Date| date.weekday() == Weekday::Monday && (1971..3000).contains(&date.year());
+        let monday = text.parse().ok().filter(is_valid).map(Self);
+        monday.ok_or_else(|| field_invalid(field, "must be a Monday, such as 2027-01-18"))
+    }
+
+    /// Returns the week that contains an instant in a time zone.
+    pub(crate) fn containing(wall_ms: u64, zone: &TimeZone) -> Self {
+        let date = local_time(wall_ms, zone).date();
+        Self(Self(date).day(-i32::from(date.weekday().to_monday_zero_offset())))
+    }
+
+    /// Returns the week that is `weeks` later.
+    pub(crate) fn plus(self, weeks: i32) -> Self {
+        Self(self.day(7 * weeks))
+    }
+
+    /// Returns the date that is `days` after the Monday.
+    pub(crate) fn day(self, days: i32) -> Date {
+        self.0.saturating_add(Span::new().days(days))
+    }
+
+    /// Parses a week that may be changed: one that is retained and at most a year ahead.
+    pub(crate) fn parse_writable(text: &str, now_ms: u64) -> Result<Self, Refusal> {
+        let (week, current) = (
+            Self::parse("week", text)?,
+            Self::containing(now_ms, &TimeZone::UTC),
+        );
+        match (current.plus(-16)..=current.plus(53)).contains(&week) {
+            true => Ok(week),
+            false => Err(field_invalid(
+                "week",
+                "must be at most 16 weeks ago and a year ahead",
+            )),
+        }
+    }
+
+    /// Returns the instants of the week in a time zone.
+    pub(crate) fn range(self, zone: &TimeZone) -> Range<u64> {
+        self.midnight(0, zone)..self.midnight(7, zone)
+    }
+
+    /// Returns the start of the day that is `days` after the Monday.
+    pub(crate) fn midnight(self, days: i32, zone: &TimeZone) -> u64 {
+        instant(self.day(days).to_datetime(Time::midnight()), zone)
+    }
+}
+
+impl fmt::Display for Week {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// Returns the local time of an instant, which is clamped to the year 9999.
+pub(crate) fn local_time(wall_ms: u64, zone: &TimeZone) -> jiff::civil::DateTime {
+    let at = i64::try_from(wall_ms).ok();
+    let at = at.and_then(|at| Timestamp::from_millisecond(at).ok());
+    zone.to_datetime(at.unwrap_or(Timestamp::MAX))
+}
+
+/// Returns the instant of a local time. A time that daylight saving skips moves forward.
+pub(crate) fn instant(local: jiff::civil::DateTime, zone: &TimeZone) -> u64 {
+    let at = zone.to_timestamp(local).map(Timestamp::as_millisecond);
+    at.map_or(u64::MAX, |at| u64::try_from(at).unwrap_or(0))
+}
+
+impl ScheduledShift {
+    /// Returns true if the shift has an instant in common with the range.
+    pub(crate) fn overlaps(&self, wall_ms: &Range<u64>) -> bool {
+        self.start_wall_ms < wall_ms.end && wall_ms.start < self.end_wall_ms
+    }
+
+    /// Returns the periods in which the agent takes conversations. A reserve shift has none.
+    pub(crate) fn duty_periods(&self) -> Vec<Range<u64>> {
+        let pauses = (self.activities.iter()).map(|it| (it.start_wall_ms, it.end_wall_ms));
+        let mut start = self.start_wall_ms;
+        let periods = pauses
+            .chain([(self.end_wall_ms, self.end_wall_ms)])
+            .map(|(from, to)| std::mem::replace(&mut start, to)..from);
+        periods
+            .filter(|it| !self.reserve && !it.is_empty())
+            .collect()
+    }
+
+    /// Returns the paid time, which excludes breaks. A reserve shift has none.
+    pub(crate) fn paid_minutes(&self) -> u32 {
+        let breaks = (self.activities.iter()).filter(|it| it.kind() == ShiftActivityKind::Break);
+        let unpaid: u64 = breaks.map(|it| it.end_wall_ms - it.start_wall_ms).sum();
+        let paid = (self.end_wall_ms - self.start_wall_ms).saturating_sub(unpaid);
+        if self.reserve {
+            0
+        } else {
+            (paid / MINUTE_MS) as u32
+        }
+    }
+}
+
+impl AgentWeek {
+    /// Returns the ID of an agent's record for a week.
+    pub(crate) fn id_of(week: Week, agent: &str) -> String {
+        format!("{week}/{agent}")
+    }
+
+    /// Returns an agent's week without a draft or a publication.
+    pub(crate) fn empty(week: Week, agent: &str) -> Self {
+        Self {
+            week: week.to_string(),
+            agent: agent.to_owned(),
+            ..Self::default()
+        }
+    }
+
+    /// Returns the shifts that the agent sees.
+    pub(crate) fn published_shifts(&self) -> &[ScheduledShift] {
+        self.published.as_ref().map_or(&[], |list| &list.shifts)
+    }
+
+    /// Returns the shifts that planners see: the draft, or else the published shifts.
+    pub(crate) fn planned_shifts(&self) -> &[ScheduledShift] {
+        (self.draft.as_ref()).map_or(self.published_shifts(), |list| &list.shifts)
+    }
+
+    /// Replaces the draft. A draft that equals the publication is not stored.
+    pub(crate) fn set_draft(&mut self, mut shifts: Vec<ScheduledShift>) {
+        shifts.sort_by_key(|shift| shift.start_wall_ms);
+        let draft = Some(ShiftList { shifts });
+        self.draft = if draft == self.published { None } else { draft };
+    }
+}
+
+impl Entity for AgentWeek {
+    const KIND: &'static str = "agent_week";
+
+    fn id(&self) -> String {
+        format!("{}/{}", self.week, self.agent)
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        let week = Week::parse("week", &self.week);
+        week.map_or(0, |week| week.range(&TimeZone::UTC).end + RETENTION_MS)
+    }
+}
+
+impl Entity for ApprovedTimeOff {
+    const KIND: &'static str = "approved_time_off";
+
+    fn id(&self) -> String {
+        self.id.clone()
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        self.end_wall_ms.saturating_add(RETENTION_MS)
+    }
+}

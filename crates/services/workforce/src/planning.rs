@@ -1,0 +1,320 @@
+//! Reads the records around a week, and translates them to and from the `shift-planner` crate.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use proto_api::v1::Refusal;
+use service_kit::{CONTROL_GROUP, Entity, Order, QueueNeed, Scan, Stored, Transaction};
+use shift_planner::{
+    Activity, ActivityKind, Agent, BreakRule, INTERVAL_MS, Problem, QueueDemand, Rules, Shift,
+    Template,
+};
+use types::routing_config::AgentProfile;
+
+use crate::model::Week;
+use crate::setup::{Setup, is_generated};
+use crate::stored::{AgentWeek, ApprovedTimeOff};
+use crate::v1::{
+    ScheduleViolation, ScheduledShift, ShiftActivity, ShiftActivityKind, ShiftTemplate,
+};
+use crate::{HOUR_MS, Workforce};
+
+/// The earlier weeks that the rules look at, which is the limit of `max_consecutive_weekends`.
+pub(crate) const WEEKS_BEFORE: i32 = 4;
+
+/// Selects the published or the planned shifts of a record.
+pub(crate) type Version = fn(&AgentWeek) -> &[ScheduledShift];
+
+/// The records that the rules need in order to check one week.
+#[derive(Clone)]
+pub(crate) struct Board {
+    pub(crate) setup: Setup,
+    pub(crate) week: Week,
+    /// The week's records and those of the weeks around it, by ID.
+    pub(crate) rows: BTreeMap<String, Stored<AgentWeek>>,
+    pub(crate) time_off: Vec<ApprovedTimeOff>,
+}
+
+impl Workforce {
+    /// Reads every page of a scan of the control group.
+    async fn scan_all<E: Entity>(&self, mut scan: Scan) -> Result<Vec<Stored<E>>, Refusal> {
+        let mut all = Vec::new();
+        loop {
+            let page = self.context.store.scan(CONTROL_GROUP, scan.clone()).await?;
+            all.extend(page.items);
+            if page.next_cursor.is_empty() {
+                return Ok(all);
+            }
+            scan.cursor = page.next_cursor;
+        }
+    }
+
+    /// Reads the records of some weeks, of one agent or of all, ordered by week.
+    pub(crate) async fn rows(
+        &self,
+        weeks: RangeInclusive<Week>,
+        agent: Option<&str>,
+    ) -> Result<Vec<Stored<AgentWeek>>, Refusal> {
+        let (first, after) = (*weeks.start(), weeks.end().plus(1));
+        let Some(agent) = agent else {
+            let all = Scan::prefix(AgentWeek::KIND, Order::Id, &first.to_string());
+            let end = after.to_string();
+            return self.scan_all(Scan { end, ..all }).await;
+        };
+        let weeks = (0..64).map(|n| first.plus(n)).take_while(|it| *it < after);
+        let ids: Vec<String> = weeks.map(|week| AgentWeek::id_of(week, agent)).collect();
+        let mut reads = Vec::new();
+        for id in &ids {
+            reads.push(self.context.store.get(CONTROL_GROUP, id));
+        }
+        let rows = futures::future::try_join_all(reads).await?;
+        Ok(rows.into_iter().flatten().collect())
+    }
+
+    /// Returns all approved time off.
+    pub(crate) async fn time_off(&self) -> Result<Vec<ApprovedTimeOff>, Refusal> {
+        let all = Scan::prefix(ApprovedTimeOff::KIND, Order::Id, "");
+        let all = self.scan_all(all).await?;
+        Ok(all.into_iter().map(|it| it.value).collect())
+    }
+
+    /// Reads a week and its surroundings.
+    pub(crate) async fn board(&self, setup: Setup, week: Week) -> Result<Board, Refusal> {
+        let rows = self.rows(week.plus(-WEEKS_BEFORE)..=week.plus(1), None);
+        let (rows, time_off) = futures::try_join!(rows, self.time_off())?;
+        Ok(Board {
+            setup,
+            week,
+            rows: rows.into_iter().map(|it| (it.value.id(), it)).collect(),
+            time_off,
+        })
+    }
+
+    /// Returns the requirements of the configured queues, for a range that contains the week of
+    /// every site and the morning after it.
+    pub(crate) async fn needs(&self, setup: &Setup, week: Week) -> Result<Vec<QueueNeed>, Refusal> {
+        let ranges = (setup.config.sites.keys()).map(|site| week.range(&setup.zone(site)));
+        let all = ranges.reduce(|a, b| a.start.min(b.start)..a.end.max(b.end));
+        let all = all.unwrap_or_default();
+        let end = (all.end + 12 * HOUR_MS).next_multiple_of(INTERVAL_MS);
+        let range = all.start - all.start % INTERVAL_MS..end;
+        let mut needs = self
+            .context
+            .links
+            .forecasts
+            .get()?
+            .requirements(range)
+            .await?;
+        needs.retain(|need| {
+            setup
+                .config
+                .queues
+                .keys()
+                .any(|it| it.as_str() == need.queue)
+        });
+        Ok(needs)
+    }
+}
+
+impl Board {
+    /// Returns an agent's record for the week.
+    pub(crate) fn row(&self, agent: &str) -> Option<&Stored<AgentWeek>> {
+        self.rows.get(&AgentWeek::id_of(self.week, agent))
+    }
+
+    /// Returns an agent's planned shifts in the week.
+    pub(crate) fn planned(&self, agent: &str) -> &[ScheduledShift] {
+        self.row(agent)
+            .map_or(&[], |row| row.value.planned_shifts())
+    }
+
+    /// Returns the revision of the latest change to these agents' week.
+    pub(crate) fn revision(&self, agents: &[(&str, &AgentProfile)]) -> u64 {
+        let rows = agents.iter().filter_map(|(agent, _)| self.row(agent));
+        rows.map(|row| row.revision).max().unwrap_or(0)
+    }
+
+    /// Replaces an agent's draft, provided that their record is unchanged.
+    pub(crate) fn set_draft(
+        &self,
+        agent: &str,
+        shifts: Vec<ScheduledShift>,
+        writes: &mut Transaction,
+    ) {
+        let read = self.row(agent);
+        let mut row =
+            read.map_or_else(|| AgentWeek::empty(self.week, agent), |it| it.value.clone());
+        row.set_draft(shifts);
+        writes.create_or_update(read, &row);
+    }
+
+    /// Returns the week's problem for these agents. `version` selects their shifts in other weeks.
+    pub(crate) fn problem(
+        &self,
+        agents: &[(&str, &AgentProfile)],
+        needs: &[QueueNeed],
+        version: Version,
+    ) -> Problem {
+        let rules = self.setup.rules();
+        let first = needs.first().and_then(|need| need.intervals.first());
+        let demand = |need: &QueueNeed| QueueDemand {
+            name: need.queue.clone(),
+            agents: need.intervals.iter().map(|it| it.agents).collect(),
+        };
+        Problem {
+            first_day: self.week.0,
+            start_wall_ms: first.map_or(0, |it| it.start_wall_ms),
+            queues: needs.iter().map(demand).collect(),
+            agents: agents
+                .iter()
+                .map(|it| self.agent(*it, needs, version))
+                .collect(),
+            templates: self.setup.settings.templates.iter().map(template).collect(),
+            rules: Rules {
+                min_rest_minutes: rules.min_rest_hours * 60,
+                max_consecutive_days: rules.max_consecutive_days,
+                max_consecutive_nights: rules.max_consecutive_nights,
+                max_weekly_minutes: rules.max_weekly_hours_with_overtime * 60,
+                min_rest_days: rules.min_rest_days,
+                max_consecutive_weekends: rules.max_consecutive_weekends,
+                night_start_minute: rules.night_start_hour * 60,
+                night_end_minute: rules.night_end_hour * 60,
+                night_premium_percent: rules.night_premium_percent,
+            },
+        }
+    }
+
+    fn agent(
+        &self,
+        (id, profile): (&str, &AgentProfile),
+        needs: &[QueueNeed],
+        version: Version,
+    ) -> Agent {
+        let (setup, rules) = (&self.setup, self.setup.rules());
+        let (min, max, templates) = match setup.contract(id) {
+            Some(it) => (
+                it.min_weekly_hours,
+                it.max_weekly_hours,
+                it.templates.clone(),
+            ),
+            None if is_generated(profile) => {
+                (rules.min_weekly_hours, rules.max_weekly_hours, Vec::new())
+            }
+            None => (0, rules.max_weekly_hours, Vec::new()),
+        };
+        let others = (-WEEKS_BEFORE..=1).filter(|weeks| *weeks != 0);
+        let others = others.filter_map(|n| self.rows.get(&AgentWeek::id_of(self.week.plus(n), id)));
+        let time_off = self.time_off.iter().filter(|it| it.agent == id);
+        let queues = (0..needs.len()).filter(|queue| setup.covers(profile, &needs[*queue].queue));
+        Agent {
+            queues: queues.collect(),
+            min_weekly_minutes: min * 60,
+            max_weekly_minutes: max * 60,
+            templates,
+            time_off: time_off
+                .map(|it| it.start_wall_ms..it.end_wall_ms)
+                .collect(),
+            other_shifts: others
+                .flat_map(|row| to_planner(0, version(&row.value)))
+                .collect(),
+            ..Agent::new(
+                &profile.display_name,
+                profile.site.as_str(),
+                setup.zone(&profile.site),
+            )
+        }
+    }
+
+    /// Returns the planned shifts of these agents, for a problem with the same agents.
+    pub(crate) fn shifts(&self, agents: &[(&str, &AgentProfile)]) -> Vec<Shift> {
+        let shifts = (0..)
+            .zip(agents)
+            .map(|(index, (id, _))| to_planner(index, self.planned(id)));
+        shifts.flatten().collect()
+    }
+
+    /// Returns the rules that an agent would break by working these shifts in the week.
+    pub(crate) fn check(
+        &self,
+        agent: (&str, &AgentProfile),
+        shifts: &[ScheduledShift],
+        version: Version,
+    ) -> Vec<ScheduleViolation> {
+        let mut problem = self.problem(&[agent], &[], version);
+        // Overtime is on top of the contract. The limit for everyone still applies.
+        let overtime = shifts
+            .iter()
+            .filter(|it| !it.reserve)
+            .map(|it| it.overtime_minutes);
+        problem.agents[0].max_weekly_minutes += overtime.sum::<u32>();
+        let found = shift_planner::check(&problem, &to_planner(0, shifts));
+        let convert = |it: shift_planner::Violation| ScheduleViolation {
+            agent: agent.0.to_owned(),
+            rule: it.rule.name().to_owned(),
+            start_wall_ms: it.shift_start_wall_ms.unwrap_or(0),
+            message: it.message,
+        };
+        found.into_iter().map(convert).collect()
+    }
+}
+
+/// Converts a template for the planner.
+pub(crate) fn template(it: &ShiftTemplate) -> Template {
+    let breaks = it.breaks.iter().map(|it| BreakRule {
+        minutes: it.minutes,
+        earliest_minute: it.earliest_minute,
+        latest_minute: it.latest_minute,
+        is_paid: it.paid,
+    });
+    Template {
+        name: it.name.clone(),
+        sites: it.sites.clone(),
+        start_minute: it.start_minute,
+        minutes: it.minutes,
+        start_offsets: it.start_offsets.clone(),
+        breaks: breaks.collect(),
+    }
+}
+
+/// Converts the shifts of the agent with this index. Being on call is not work, and is left out.
+pub(crate) fn to_planner(agent: usize, shifts: &[ScheduledShift]) -> Vec<Shift> {
+    let activity = |it: &ShiftActivity| Activity {
+        kind: match it.kind() {
+            ShiftActivityKind::Training => ActivityKind::Training,
+            ShiftActivityKind::PaidBreak => ActivityKind::PaidBreak,
+            ShiftActivityKind::Break | ShiftActivityKind::Unspecified => ActivityKind::UnpaidBreak,
+        },
+        label: it.title.clone(),
+        start_wall_ms: it.start_wall_ms,
+        end_wall_ms: it.end_wall_ms,
+    };
+    let worked = shifts.iter().filter(|it| !it.reserve).map(|it| Shift {
+        agent,
+        template: it.template.clone(),
+        start_wall_ms: it.start_wall_ms,
+        end_wall_ms: it.end_wall_ms,
+        activities: it.activities.iter().map(activity).collect(),
+    });
+    worked.collect()
+}
+
+/// Converts a shift that the planner has made.
+pub(crate) fn from_planner(shift: Shift) -> ScheduledShift {
+    let activity = |it: Activity| ShiftActivity {
+        kind: match it.kind {
+            ActivityKind::Training => ShiftActivityKind::Training,
+            ActivityKind::PaidBreak => ShiftActivityKind::PaidBreak,
+            ActivityKind::UnpaidBreak => ShiftActivityKind::Break,
+        } as i32,
+        title: it.label,
+        start_wall_ms: it.start_wall_ms,
+        end_wall_ms: it.end_wall_ms,
+    };
+    ScheduledShift {
+        template: shift.template,
+        start_wall_ms: shift.start_wall_ms,
+        end_wall_ms: shift.end_wall_ms,
+        activities: shift.activities.into_iter().map(activity).collect(),
+        ..ScheduledShift::default()
+    }
+}

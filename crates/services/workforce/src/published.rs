@@ -1,0 +1,293 @@
+//! Publishes drafts, and reads and changes published shifts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use jiff::tz::TimeZone;
+use proto_api::v1::{ErrorReason, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{RefusalExt as _, refusal};
+use requests::methods::Handlers;
+use service_kit::agent_plans::{AgentDuty, DutyPeriod};
+use service_kit::{CONTROL_GROUP, Entity as _, Event, Stored, Transaction};
+use shift_planner::Rule;
+
+use crate::model::Week;
+use crate::planning::{Board, WEEKS_BEFORE};
+use crate::setup::{Setup, is_generated};
+use crate::stored::{AgentWeek, ShiftList};
+use crate::v1::{self, ScheduleViolation, ScheduledShift};
+use crate::{DAY_MS, Workforce};
+
+/// A change to one agent's published shifts.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ShiftChange {
+    pub(crate) agent: String,
+    /// The shifts to remove, as they were read.
+    pub(crate) remove: Vec<ScheduledShift>,
+    pub(crate) add: Vec<ScheduledShift>,
+}
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Workforce>>) {
+    handlers.add::<v1::PublishScheduleRequest>(|service, request, call| {
+        Box::pin(publish(service, request, call))
+    });
+}
+
+/// Returns true if routing obeys an agent's published shifts.
+fn is_enforced(setup: &Setup, agent: &str) -> bool {
+    !setup.settings.advisory && !setup.contract(agent).is_some_and(|it| it.excluded)
+}
+
+/// Writes the record that routing reads for a published week, or deletes it if it is not enforced.
+fn write_duty(setup: &Setup, row: &AgentWeek, writes: &mut Transaction) -> Result<(), Refusal> {
+    let zone = setup.zone(&setup.profile(&row.agent)?.site);
+    let range = Week::parse("week", &row.week)?.range(&zone);
+    let period = |start_wall_ms, end_wall_ms| DutyPeriod {
+        start_wall_ms,
+        end_wall_ms,
+    };
+    let worked = row.published_shifts().iter().filter(|it| !it.reserve);
+    let pauses = worked.clone().flat_map(|it| &it.activities);
+    let duty = AgentDuty {
+        agent: row.agent.clone(),
+        start_wall_ms: range.start,
+        end_wall_ms: range.end,
+        shifts: worked
+            .map(|it| period(it.start_wall_ms, it.end_wall_ms))
+            .collect(),
+        pauses: pauses
+            .map(|it| period(it.start_wall_ms, it.end_wall_ms))
+            .collect(),
+    };
+    match is_enforced(setup, &row.agent) {
+        true => writes.put(&duty),
+        false => writes.delete::<AgentDuty>(&duty.id()),
+    };
+    Ok(())
+}
+
+async fn publish(
+    service: &Workforce,
+    request: &v1::PublishScheduleRequest,
+    call: &ForwardCall,
+) -> Result<v1::PublishScheduleResponse, Refusal> {
+    let week = Week::parse_writable(&request.week, service.now_ms())?;
+    let caller = service_kit::principal(call)?;
+    let rule = || async {
+        let board = service.board(service.setup().await?, week).await?;
+        let (caller, request) = (caller.clone(), request.clone());
+        let decide = move || publication(&board, &caller, &request);
+        service.context.env.compute.run(decide).await
+    };
+    let target = (CONTROL_GROUP, request.request_id.as_str());
+    let published = service.context.store.write(call, target, rule).await;
+    published.map_err(|mut refused| {
+        if refused.reason() == ErrorReason::MessageTooLarge {
+            refused.message += "; publish one site at a time";
+        }
+        refused
+    })
+}
+
+/// Returns the writes that publish the selected agents' drafts.
+fn publication(
+    board: &Board,
+    caller: &proto_api::v1::Principal,
+    request: &v1::PublishScheduleRequest,
+) -> Result<(Transaction, v1::PublishScheduleResponse), Refusal> {
+    let (week, selected) = (board.week, board.setup.select(caller, &request.site)?);
+    if board.revision(&selected) != request.revision {
+        let message = format!("the week of {week} has changed; review it and try again");
+        return Err(refusal(ErrorReason::Conflict, message));
+    }
+    let (mut writes, mut broken, mut agents) = (Transaction::default(), Vec::new(), 0);
+    for agent in selected {
+        let Some(read) = board.row(agent.0).filter(|row| row.value.draft.is_some()) else {
+            continue;
+        };
+        let mut row = read.value.clone();
+        row.published = row.draft.take();
+        broken.extend(board.check(agent, row.published_shifts(), AgentWeek::planned_shifts));
+        write_duty(&board.setup, &row, writes.update(read, &row))?;
+        agents += 1;
+    }
+    if agents == 0 {
+        let message = format!("the week of {week} has no unpublished changes");
+        return Err(refusal(ErrorReason::NotAllowed, message));
+    }
+    let violations = broken.len() as u32;
+    if let Some(first) = broken.first().filter(|_| !request.accept_violations) {
+        let first = first.message.trim_end_matches('.');
+        let message = format!(
+            "the draft breaks working-time rules; fix or accept the violations ({violations}). The first: {first}"
+        );
+        return Err(refusal(ErrorReason::NotAllowed, message).with("violations", violations));
+    }
+    let mut data = vec![
+        ("agents".to_owned(), agents.to_string()),
+        ("violations".to_owned(), violations.to_string()),
+    ];
+    data.extend((!request.site.is_empty()).then(|| ("site".to_owned(), request.site.clone())));
+    writes.event(Event {
+        kind: "schedule.published".to_owned(),
+        subject: week.to_string(),
+        principal: caller.label(),
+        data,
+    });
+    Ok((writes, v1::PublishScheduleResponse { agents, violations }))
+}
+
+/// Applies the part of a change that falls in one week to the publication and to the draft.
+fn apply(row: &mut AgentWeek, change: &ShiftChange, week: &Range<u64>) -> Result<(), Refusal> {
+    let is_in_week = |it: &&ScheduledShift| week.contains(&it.start_wall_ms);
+    let (mut shifts, mut draft) = (
+        row.published_shifts().to_vec(),
+        row.planned_shifts().to_vec(),
+    );
+    for removed in change.remove.iter().filter(is_in_week) {
+        let message = format!(
+            "a shift of {} has changed; read it and try again",
+            row.agent
+        );
+        let index = shifts.iter().position(|it| it == removed);
+        shifts.remove(index.ok_or_else(|| refusal(ErrorReason::Conflict, message))?);
+        draft.retain(|it| it.start_wall_ms != removed.start_wall_ms);
+    }
+    for added in change.add.iter().filter(is_in_week) {
+        let period = added.start_wall_ms..added.end_wall_ms;
+        if shifts.iter().any(|it| it.overlaps(&period)) {
+            let message = format!("{} already has a shift at that time", row.agent);
+            return Err(refusal(ErrorReason::NotAllowed, message));
+        }
+        shifts.push(added.clone());
+        draft.retain(|it| !it.overlaps(&period));
+        draft.push(added.clone());
+    }
+    shifts.sort_by_key(|it| it.start_wall_ms);
+    row.published = Some(ShiftList { shifts });
+    row.set_draft(draft);
+    Ok(())
+}
+
+impl Workforce {
+    /// Returns the published shifts that overlap a range of up to 130 days, of one agent or of all,
+    /// by agent and in order. An agent whose week is published without a shift has an empty entry.
+    pub(crate) async fn published(
+        &self,
+        wall_ms: Range<u64>,
+        agent: Option<&str>,
+    ) -> Result<BTreeMap<String, Vec<ScheduledShift>>, Refusal> {
+        // The margins allow for every time zone, and for a shift that runs into the next week.
+        let week = |wall_ms| Week::containing(wall_ms, &TimeZone::UTC);
+        let first = week(wall_ms.start.saturating_sub(2 * DAY_MS));
+        let last = week(wall_ms.end.saturating_add(DAY_MS));
+        let mut found = BTreeMap::<String, Vec<_>>::new();
+        for Stored { value: row, .. } in self.rows(first..=last, agent).await? {
+            if let Some(list) = row.published {
+                let shifts = list.shifts.into_iter().filter(|it| it.overlaps(&wall_ms));
+                found.entry(row.agent).or_default().extend(shifts);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Adds changes to published shifts to `writes`, with the same changes to drafts and to the
+    /// routing records. Call it once per transaction, with at most one change per agent.
+    ///
+    /// Returns the rule violations that the changes introduce, apart from working too few hours.
+    /// To only check, drop `writes`.
+    ///
+    /// # Errors
+    /// Returns `CONFLICT` if a shift to remove has changed, and `NOT_ALLOWED` if shifts would overlap
+    /// or the week of a new shift is not published. Reserve and back-office agents need no
+    /// published week.
+    pub(crate) async fn change_published(
+        &self,
+        setup: &Setup,
+        changes: &[ShiftChange],
+        writes: &mut Transaction,
+    ) -> Result<Vec<ScheduleViolation>, Refusal> {
+        let mut introduced = Vec::new();
+        for change in changes {
+            let agent = (change.agent.as_str(), setup.profile(&change.agent)?);
+            let zone = setup.zone(&agent.1.site);
+            let shifts = change.remove.iter().chain(&change.add);
+            let weeks: BTreeSet<_> = shifts
+                .map(|it| Week::containing(it.start_wall_ms, &zone))
+                .collect();
+            let (Some(&first), Some(&last)) = (weeks.first(), weeks.last()) else {
+                continue;
+            };
+            let rows = self
+                .rows(first.plus(-WEEKS_BEFORE)..=last.plus(1), Some(agent.0))
+                .await?;
+            let mut board = Board {
+                setup: setup.clone(),
+                week: first,
+                rows: rows.into_iter().map(|it| (it.value.id(), it)).collect(),
+                time_off: self.time_off().await?,
+            };
+            let check = |board: &mut Board| {
+                let mut found = Vec::new();
+                for &week in &weeks {
+                    board.week = week;
+                    let shifts = board
+                        .row(agent.0)
+                        .map_or(&[][..], |it| it.value.published_shifts());
+                    found.extend(board.check(agent, shifts, AgentWeek::published_shifts));
+                }
+                found
+            };
+            let before = check(&mut board);
+            for &week in &weeks {
+                let read = board.rows.remove(&AgentWeek::id_of(week, agent.0));
+                let mut row =
+                    (read.clone()).map_or_else(|| AgentWeek::empty(week, agent.0), |it| it.value);
+                if row.published.is_none() && is_generated(agent.1) {
+                    let message = format!("the week of {week} is not published for {}", agent.0);
+                    return Err(refusal(ErrorReason::NotAllowed, message));
+                }
+                apply(&mut row, change, &week.range(&zone))?;
+                write_duty(setup, &row, writes.create_or_update(read.as_ref(), &row))?;
+                board.rows.insert(
+                    row.id(),
+                    Stored {
+                        value: row,
+                        revision: 0,
+                    },
+                );
+            }
+            let is_new = |it: &ScheduleViolation| {
+                it.rule != Rule::MinWeeklyHours.name() && !before.contains(it)
+            };
+            // Removing shifts cannot make a violation worse, although it can change its message.
+            let after = if change.add.is_empty() {
+                Vec::new()
+            } else {
+                check(&mut board)
+            };
+            introduced.extend(after.into_iter().filter(is_new));
+        }
+        Ok(introduced)
+    }
+
+    /// Adds the changes to the routing records that follow from a change of the settings.
+    pub(crate) async fn update_enforcement(
+        &self,
+        old: &Setup,
+        new: &Setup,
+        writes: &mut Transaction,
+    ) -> Result<(), Refusal> {
+        let first = Week::containing(self.now_ms().saturating_sub(2 * DAY_MS), &TimeZone::UTC);
+        for read in self.rows(first..=first.plus(55), None).await? {
+            let (row, agent) = (&read.value, read.value.agent.as_str());
+            let has_changed = is_enforced(old, agent) != is_enforced(new, agent);
+            if has_changed && row.published.is_some() && new.profile(agent).is_ok() {
+                write_duty(new, row, writes.require_unchanged(&read))?;
+            }
+        }
+        Ok(())
+    }
+}

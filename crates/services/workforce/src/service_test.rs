@@ -1,0 +1,445 @@
+//! Tests of `ScheduleService`, with a fake forecast.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use platform::memory::ManualClock;
+use proto_api::rpc::{Rpc, decode_response};
+use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
+use proto_internal::raft::v1::ForwardCall;
+use requests::methods::{Dispatch, MethodTable};
+use service_kit::agent_plans::AgentDuty;
+use service_kit::testing::{self, FixedCluster, FixedStaff};
+use service_kit::{
+    Coaching, Forecasts, IntervalNeed, QueueNeed, Registry, Runner, ServiceContext, TrainingTask,
+    Transaction,
+};
+use shift_planner::INTERVAL_MS;
+
+use crate::published::ShiftChange;
+use crate::stored::ApprovedTimeOff;
+use crate::v1::{self, ScheduleFixKind, ScheduleGenerationState, ShiftActivityKind};
+use crate::{DAY_MS, HOUR_MS, Workforce};
+
+const WEEK: &str = "2027-01-18";
+/// Midnight UTC at the start of `WEEK`.
+const MONDAY_MS: u64 = 20_836 * DAY_MS;
+const STAFF: FixedStaff = FixedStaff(&[("root", Role::Admin)]);
+const ROUTING: &str = r#"
+site.fra = { name = "Frankfurt", time_zone = "Europe/Berlin" }
+site.sha = { name = "Shanghai", time_zone = "Asia/Shanghai" }
+language.en = "English"
+channel.web = {}
+channel_account.website = { channel = "web", site = "fra", queue = "help" }
+queue.help = { languages = { en = 3 }, overflow = [{ after = "10m", languages = { en = 1 }, pools = ["reserve"] }] }
+agent.ann = { name = "Ann", site = "fra", languages = { en = 5 } }
+agent.ben = { name = "Ben", site = "fra", languages = { en = 5 } }
+agent.cai = { name = "Cai", site = "sha", languages = { en = 1 } }
+"#;
+
+/// One agent is needed from 08:00 to 12:00 UTC on every day. Ann has a course to take.
+struct World;
+
+#[async_trait::async_trait]
+impl Forecasts for World {
+    async fn requirements(&self, wall_ms: Range<u64>) -> Result<Vec<QueueNeed>, Refusal> {
+        let intervals = wall_ms.step_by(INTERVAL_MS as usize).map(|start_wall_ms| {
+            let agents = u32::from((8..12).contains(&(start_wall_ms % DAY_MS / HOUR_MS)));
+            IntervalNeed {
+                start_wall_ms,
+                contacts: f64::from(agents),
+                handle_s: 120.0,
+                agents,
+            }
+        });
+        Ok(vec![QueueNeed {
+            queue: "help".to_owned(),
+            intervals: intervals.collect(),
+            ..QueueNeed::default()
+        }])
+    }
+}
+
+#[async_trait::async_trait]
+impl Coaching for World {
+    async fn assign(&self, task: &TrainingTask) -> Result<String, Refusal> {
+        Ok(task.id.clone())
+    }
+
+    fn open_training(&self) -> Result<Vec<TrainingTask>, Refusal> {
+        Ok(vec![TrainingTask {
+            agent: "ann".to_owned(),
+            title: "Refunds".to_owned(),
+            minutes: 30,
+            ..TrainingTask::default()
+        }])
+    }
+
+    fn is_new_agent(&self, _: &str) -> bool {
+        false
+    }
+}
+
+struct Fixture {
+    context: ServiceContext,
+    clock: ManualClock,
+    methods: MethodTable,
+    caller: Principal,
+    _running: (Arc<World>, Arc<Runner>),
+}
+
+impl Fixture {
+    /// Starts the service three days before `WEEK`, with additions to the routing configuration.
+    fn start(more: &str) -> Self {
+        let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+        clock.advance_ms(MONDAY_MS - 3 * DAY_MS - platform::WallClock::now_ms(&clock));
+        env.clock = Arc::new(clock.clone());
+        let (mut context, _) = testing::context(env, config::Config::default());
+        let routing = codec::routing_toml::parse(&format!("{ROUTING}{more}")).unwrap();
+        context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
+        let (world, mut registry) = (Arc::new(World), Registry::default());
+        context.links.forecasts.set(&(world.clone() as _));
+        context.links.coaching.set(&(world.clone() as _));
+        crate::register(&context, &mut registry, Arc::new(STAFF));
+        let runner = Runner::start(&context, registry.workers, registry.timers);
+        Self {
+            context,
+            clock,
+            methods: registry.methods,
+            caller: STAFF.principal("root"),
+            _running: (world, runner),
+        }
+    }
+
+    async fn call<R: Rpc>(&self, mut request: R) -> Result<R::Response, ErrorReason> {
+        if let Some(id) = request.request_id_mut() {
+            *id = self.context.env.random.uuid();
+        }
+        let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
+            panic!("services run on the edge");
+        };
+        let call = ForwardCall {
+            principal: Some(Box::new(self.caller.clone())),
+            ..ForwardCall::new(&request)
+        };
+        decode_response(handlers.call(&call).await).map_err(|refused| refused.reason())
+    }
+
+    async fn get(&self, week: &str) -> v1::GetScheduleResponse {
+        let request = v1::GetScheduleRequest {
+            week: week.to_owned(),
+            ..Default::default()
+        };
+        self.call(request).await.unwrap()
+    }
+
+    async fn generate(&self) -> Result<v1::GetScheduleResponse, ErrorReason> {
+        let request = v1::GenerateScheduleRequest {
+            week: WEEK.to_owned(),
+            ..Default::default()
+        };
+        self.call(request).await?;
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        Ok(self.get(WEEK).await)
+    }
+
+    async fn shift(
+        &self,
+        week: &str,
+        agent: &str,
+        day: u32,
+        template: &str,
+    ) -> v1::SetShiftRequest {
+        let rows = self.get(week).await.rows;
+        v1::SetShiftRequest {
+            week: week.to_owned(),
+            agent: agent.to_owned(),
+            days: vec![day],
+            template: template.to_owned(),
+            revision: (rows.iter().find(|it| it.agent == agent)).map_or(0, |it| it.revision),
+            ..Default::default()
+        }
+    }
+
+    async fn set(&self, agent: &str, day: u32, template: &str) -> Vec<String> {
+        let set = self
+            .call(self.shift(WEEK, agent, day, template).await)
+            .await;
+        set.unwrap()
+            .violations
+            .into_iter()
+            .map(|it| it.rule)
+            .collect()
+    }
+
+    async fn publish(&self, accept_violations: bool) -> Result<u32, ErrorReason> {
+        let request = v1::PublishScheduleRequest {
+            week: WEEK.to_owned(),
+            revision: self.get(WEEK).await.revision,
+            accept_violations,
+            ..Default::default()
+        };
+        self.call(request).await.map(|it| it.agents)
+    }
+
+    async fn configure(
+        &self,
+        change: impl FnOnce(&mut v1::ScheduleSettings),
+    ) -> Result<(), ErrorReason> {
+        let mut read = self.call(v1::GetScheduleSettingsRequest {}).await?;
+        change(read.settings.as_mut().unwrap());
+        let request = v1::SetScheduleSettingsRequest {
+            request_id: String::new(),
+            settings: read.settings,
+            revision: read.revision,
+        };
+        self.call(request).await.map(drop)
+    }
+
+    /// Returns the agents whose schedule routing reads, each with their number of shifts.
+    fn duties(&self) -> Vec<(String, usize)> {
+        let all = self
+            .context
+            .store
+            .local_control()
+            .all::<AgentDuty>()
+            .unwrap();
+        all.into_iter()
+            .map(|it| (it.value.agent, it.value.shifts.len()))
+            .collect()
+    }
+
+    fn service(&self) -> Workforce {
+        Workforce {
+            context: self.context.clone(),
+            staff: Arc::new(STAFF),
+        }
+    }
+}
+
+fn shifts(row: &v1::RosterRow) -> impl Iterator<Item = &v1::ScheduledShift> {
+    row.days.iter().flat_map(|day| &day.shifts)
+}
+
+#[tokio::test(start_paused = true)]
+async fn generated_week_respects_time_off_and_reaches_routing_only_when_published() {
+    let it = Fixture::start("");
+    let mut writes = Transaction::default();
+    writes.put(&ApprovedTimeOff {
+        id: "1".to_owned(),
+        agent: "ben".to_owned(),
+        start_wall_ms: MONDAY_MS,
+        end_wall_ms: MONDAY_MS + 20 * HOUR_MS,
+    });
+    it.context.store.commit(0, writes).await.unwrap();
+    let week = it.generate().await.unwrap();
+    assert_eq!(
+        week.generation.unwrap().state(),
+        ScheduleGenerationState::Succeeded
+    );
+    assert_eq!(week.violations, []);
+    let [ann, ben, cai] = &week.rows[..] else {
+        panic!()
+    };
+    assert!(
+        ben.days[0].time_off && ben.days[0].shifts.is_empty() && !ann.days[0].shifts.is_empty()
+    );
+    assert_eq!(cai.paid_minutes, 0, "a late overflow step does not count");
+    let mut activities = shifts(ann).flat_map(|it| &it.activities);
+    assert!(activities.any(|it| it.kind() == ShiftActivityKind::Training && it.title == "Refunds"));
+    assert_eq!((week.coverage.len(), it.duties()), (336, Vec::new()));
+
+    assert_eq!(it.publish(false).await, Ok(3));
+    assert!(
+        it.duties()
+            .contains(&("ann".to_owned(), shifts(ann).count()))
+    );
+    assert!(!it.get(WEEK).await.has_draft);
+    let feed = it.context.store.local_control().0;
+    assert!(
+        feed.events_after(0)
+            .any(|it| it.event.kind == "schedule.published")
+    );
+    it.clock.advance_ms(5 * DAY_MS);
+    assert_eq!(it.generate().await.unwrap_err(), ErrorReason::NotAllowed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn week_that_cannot_be_staffed_has_a_partial_plan_and_names_the_rule() {
+    let it = Fixture::start("");
+    let excluded = v1::AgentContract {
+        agent: "ben".to_owned(),
+        excluded: true,
+        ..Default::default()
+    };
+    it.configure(|it| it.contracts.push(excluded))
+        .await
+        .unwrap();
+    let week = it.generate().await.unwrap();
+    assert_eq!((week.rows.len(), shifts(&week.rows[0]).count()), (2, 5));
+    let gap = &week.gaps[0];
+    assert_eq!(
+        (gap.end_wall_ms - gap.start_wall_ms, gap.service_level),
+        (4 * HOUR_MS, 0.0)
+    );
+    assert!(
+        ["rest_days", "max_weekly_hours"].contains(&gap.cause.as_str()),
+        "{gap:?}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn broken_rule_is_published_only_if_accepted() {
+    let it = Fixture::start("");
+    assert_eq!(it.set("ann", 0, "night").await, [""; 0]);
+    assert_eq!(it.set("ann", 1, "middle").await, ["min_rest"]);
+    assert_eq!(it.publish(false).await, Err(ErrorReason::NotAllowed));
+    assert_eq!(it.duties(), []);
+    assert_eq!(it.publish(true).await, Ok(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn stale_revisions_and_bad_input_change_nothing() {
+    let it = Fixture::start("");
+    let stale = it.shift(WEEK, "ann", 1, "early").await;
+    it.set("ann", 0, "early").await;
+    assert_eq!(it.call(stale).await, Err(ErrorReason::Conflict));
+    let publish = v1::PublishScheduleRequest {
+        week: WEEK.to_owned(),
+        ..Default::default()
+    };
+    assert_eq!(it.call(publish).await, Err(ErrorReason::Conflict));
+    for (week, day, template) in [
+        ("2027-01-19", 0, "early"),
+        (WEEK, 7, "early"),
+        (WEEK, 0, "brunch"),
+    ] {
+        let mut request = it.shift(WEEK, "ann", day, template).await;
+        request.week = week.to_owned();
+        it.call(request).await.unwrap_err();
+    }
+    it.configure(|it| it.templates[0].minutes = 0)
+        .await
+        .unwrap_err();
+    it.configure(|it| it.rules = Some(Default::default()))
+        .await
+        .unwrap_err();
+    assert_eq!(shifts(&it.get(WEEK).await.rows[0]).count(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn advisory_setting_takes_published_weeks_out_of_routing_and_back() {
+    let it = Fixture::start("");
+    it.set("ann", 0, "early").await;
+    it.publish(false).await.unwrap();
+    it.configure(|it| it.advisory = true).await.unwrap();
+    assert_eq!(it.duties(), []);
+    it.configure(|it| it.advisory = false).await.unwrap();
+    assert_eq!(it.duties(), [("ann".to_owned(), 1)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn copy_keeps_local_times_across_daylight_saving_and_can_be_discarded() {
+    let it = Fixture::start("");
+    it.call(it.shift("2027-03-22", "ann", 2, "early").await)
+        .await
+        .unwrap();
+    let mut copy = v1::CopyScheduleRequest {
+        week: "2027-03-29".to_owned(),
+        ..Default::default()
+    };
+    it.call(copy.clone()).await.unwrap();
+    let start = async |week| it.get(week).await.rows[0].days[2].shifts[0].start_wall_ms;
+    assert_eq!(
+        start("2027-03-29").await - start("2027-03-22").await,
+        7 * DAY_MS - HOUR_MS
+    );
+    copy.from_week.clone_from(&copy.week);
+    it.call(copy).await.unwrap();
+    assert!(!it.get("2027-03-29").await.has_draft);
+}
+
+#[tokio::test(start_paused = true)]
+async fn gaps_get_fixes_from_different_agents() {
+    let reserve =
+        r#"agent.rex = { name = "Rex", site = "fra", languages = { en = 5 }, pool = "reserve" }"#;
+    let it = Fixture::start(reserve);
+    let gaps = it.get(WEEK).await.gaps;
+    let fixes = gaps.iter().filter_map(|gap| gap.fix.as_ref());
+    let mut fixes: Vec<_> = fixes.map(|fix| (fix.agent.as_str(), fix.kind())).collect();
+    fixes.sort();
+    let (add, call_in) = (ScheduleFixKind::AddShift, ScheduleFixKind::CallIn);
+    assert_eq!(
+        (gaps.len(), fixes),
+        (7, vec![("ann", add), ("ben", add), ("rex", call_in)])
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn limited_supervisor_reaches_only_their_site() {
+    let mut it = Fixture::start("");
+    it.set("ann", 0, "early").await;
+    it.caller.sites = vec!["sha".to_owned()];
+    let week = it.get(WEEK).await;
+    assert_eq!(
+        (week.rows.len(), week.has_draft, week.coverage.len()),
+        (1, false, 0)
+    );
+    let denied = ErrorReason::PermissionDenied;
+    assert_eq!(
+        it.call(it.shift(WEEK, "ben", 0, "early").await).await,
+        Err(denied)
+    );
+    assert_eq!(it.generate().await.unwrap_err(), denied);
+    assert_eq!(it.configure(|_| {}).await, Err(denied));
+}
+
+#[tokio::test(start_paused = true)]
+async fn change_to_a_published_shift_survives_the_next_publication() {
+    let it = Fixture::start("");
+    it.set("ann", 0, "early").await;
+    it.publish(false).await.unwrap();
+    it.set("ann", 3, "early").await;
+    let (service, mut writes) = (it.service(), Transaction::default());
+    let published = service
+        .published(MONDAY_MS..MONDAY_MS + DAY_MS, Some("ann"))
+        .await;
+    let change = ShiftChange {
+        agent: "ann".to_owned(),
+        remove: published.unwrap()["ann"].clone(),
+        add: Vec::new(),
+    };
+    let setup = service.setup().await.unwrap();
+    service
+        .change_published(&setup, &[change], &mut writes)
+        .await
+        .unwrap();
+    it.context.store.commit(0, writes).await.unwrap().unwrap();
+    assert_eq!(it.duties(), [("ann".to_owned(), 0)]);
+    it.publish(false).await.unwrap();
+    assert_eq!(it.duties(), [("ann".to_owned(), 1)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn full_week_of_600_agents_is_published_in_one_transaction() {
+    let names: Vec<_> = (0..600).map(|n| format!("frankfurt-agent-{n}")).collect();
+    let agent = |name: &String| format!("agent.{name} = {{ name = \"A\", site = \"fra\" }}\n");
+    let it = Fixture::start(&names.iter().map(agent).collect::<String>());
+    let (service, mut writes) = (it.service(), Transaction::default());
+    let (setup, week) = (
+        service.setup().await.unwrap(),
+        crate::model::Week::parse("", WEEK).unwrap(),
+    );
+    let early = crate::planning::template(&setup.settings.templates[0]);
+    let zone = setup.zone(&"fra".parse().unwrap());
+    let shifts = (0..5).map(|day| early.shift(0, &zone, week.day(day), 0).unwrap());
+    let shifts: Vec<_> = shifts.map(crate::planning::from_planner).collect();
+    let board = service.board(setup, week).await.unwrap();
+    for name in &names {
+        board.set_draft(name, shifts.clone(), &mut writes);
+    }
+    it.context.store.commit(0, writes).await.unwrap();
+    assert_eq!(it.publish(false).await, Ok(600));
+    assert_eq!(it.duties().len(), 600);
+}

@@ -1,0 +1,196 @@
+//! Stores the shift templates, the working-time rules and the contracts.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use proto_api::v1::{ErrorReason, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{field_invalid, refusal};
+use requests::methods::Handlers;
+use requests::validate;
+use service_kit::{CONTROL_GROUP, Entity, Transaction};
+use shift_planner::{MAX_SHIFT_STARTS, Rules, Template};
+
+use crate::setup::{Setup, require_unlimited};
+use crate::stored::SettingsRecord;
+use crate::v1::{self, ScheduleSettings, ShiftBreak, ShiftTemplate, WorkingTimeRules};
+use crate::{Workforce, planning};
+
+const ID: &str = "default";
+const TEMPLATES_MAX: usize = 32;
+
+impl Entity for SettingsRecord {
+    const KIND: &'static str = "schedule_settings";
+
+    fn id(&self) -> String {
+        ID.to_owned()
+    }
+}
+
+pub(crate) fn declare(handlers: &mut Handlers<Arc<Workforce>>) {
+    handlers.add::<v1::GetScheduleSettingsRequest>(|service, _, _| Box::pin(get(service)));
+    handlers.add::<v1::SetScheduleSettingsRequest>(|service, request, call| {
+        Box::pin(set(service, request, call))
+    });
+}
+
+impl Workforce {
+    /// Returns the settings and their revision, which is 0 for the defaults.
+    pub(crate) async fn settings(&self) -> Result<(ScheduleSettings, u64), Refusal> {
+        let read = (self.context.store.get::<SettingsRecord>(CONTROL_GROUP, ID)).await?;
+        let read = read.and_then(|it| Some((it.value.settings?, it.revision)));
+        Ok(read.unwrap_or_else(|| (defaults(), 0)))
+    }
+}
+
+fn defaults() -> ScheduleSettings {
+    let template = |it: Template| ShiftTemplate {
+        breaks: (it.breaks.iter())
+            .map(|it| ShiftBreak {
+                minutes: it.minutes,
+                earliest_minute: it.earliest_minute,
+                latest_minute: it.latest_minute,
+                paid: it.is_paid,
+            })
+            .collect(),
+        name: it.name,
+        sites: it.sites,
+        start_minute: it.start_minute,
+        minutes: it.minutes,
+        start_offsets: it.start_offsets,
+    };
+    let rules = Rules::default();
+    ScheduleSettings {
+        templates: Template::standard().into_iter().map(template).collect(),
+        rules: Some(WorkingTimeRules {
+            min_rest_hours: rules.min_rest_minutes / 60,
+            max_consecutive_days: rules.max_consecutive_days,
+            max_consecutive_nights: rules.max_consecutive_nights,
+            min_rest_days: rules.min_rest_days,
+            max_consecutive_weekends: rules.max_consecutive_weekends,
+            min_weekly_hours: 0,
+            max_weekly_hours: 40,
+            max_weekly_hours_with_overtime: rules.max_weekly_minutes / 60,
+            night_start_hour: rules.night_start_minute / 60,
+            night_end_hour: rules.night_end_minute / 60,
+            night_premium_percent: rules.night_premium_percent,
+        }),
+        ..ScheduleSettings::default()
+    }
+}
+
+fn check_rules(it: &WorkingTimeRules) -> Result<(), Refusal> {
+    let most = it.max_weekly_hours_with_overtime;
+    for (name, value, min, max) in [
+        ("min_rest_hours", it.min_rest_hours, 0, 48),
+        ("max_consecutive_days", it.max_consecutive_days, 1, 14),
+        ("max_consecutive_nights", it.max_consecutive_nights, 0, 14),
+        ("min_rest_days", it.min_rest_days, 0, 6),
+        (
+            "max_consecutive_weekends",
+            it.max_consecutive_weekends,
+            0,
+            4,
+        ),
+        ("max_weekly_hours_with_overtime", most, 1, 112),
+        ("max_weekly_hours", it.max_weekly_hours, 1, most),
+        (
+            "min_weekly_hours",
+            it.min_weekly_hours,
+            0,
+            it.max_weekly_hours,
+        ),
+        ("night_start_hour", it.night_start_hour, 0, 23),
+        ("night_end_hour", it.night_end_hour, 0, 23),
+        ("night_premium_percent", it.night_premium_percent, 0, 1_000),
+    ] {
+        if !(min..=max).contains(&value) {
+            let field = format!("settings.rules.{name}");
+            return Err(field_invalid(
+                &field,
+                format!("must be from {min} to {max}"),
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Validates the settings. Agents and sites need not exist, so that the routing configuration can
+/// change without invalidating them.
+fn check(settings: &ScheduleSettings) -> Result<(), Refusal> {
+    let rules = (settings.rules).ok_or_else(|| field_invalid("settings.rules", "is required"))?;
+    check_rules(&rules)?;
+    let invalid = |problem: String| field_invalid("settings.templates", problem);
+    let starts = (settings.templates.iter()).map(|it| it.start_offsets.len().max(1));
+    if !(1..=TEMPLATES_MAX).contains(&starts.len()) || starts.sum::<usize>() > MAX_SHIFT_STARTS {
+        return Err(invalid(format!(
+            "must have 1 to {TEMPLATES_MAX} templates with at most {MAX_SHIFT_STARTS} start times"
+        )));
+    }
+    let (mut names, mut agents) = (BTreeSet::new(), BTreeSet::new());
+    for it in &settings.templates {
+        validate::name("settings.templates.name", &it.name)?;
+        let checked = planning::template(it).validate();
+        checked.map_err(|error| invalid(format!("is invalid: {error}")))?;
+        if !names.insert(&it.name) || it.start_offsets.iter().any(|it| it.unsigned_abs() > 720) {
+            let name = &it.name;
+            return Err(invalid(format!(
+                "has {name} twice, or moves it by over 12 hours"
+            )));
+        }
+    }
+    for it in &settings.contracts {
+        validate::name("settings.contracts.agent", &it.agent)?;
+        let (min, max) = (it.min_weekly_hours, it.max_weekly_hours);
+        let problem = match it.templates.iter().find(|name| !names.contains(name)) {
+            Some(name) => format!("names the unknown template {name}"),
+            None if !agents.insert(&it.agent) => "has two contracts".to_owned(),
+            None if min > max || max > rules.max_weekly_hours_with_overtime => {
+                "has weekly hours that are out of order or above the limit with overtime".to_owned()
+            }
+            None => continue,
+        };
+        let problem = format!("is invalid: {} {problem}", it.agent);
+        return Err(field_invalid("settings.contracts", problem));
+    }
+    Ok(())
+}
+
+async fn get(service: &Workforce) -> Result<v1::GetScheduleSettingsResponse, Refusal> {
+    let (settings, revision) = service.settings().await?;
+    let settings = Some(settings);
+    Ok(v1::GetScheduleSettingsResponse { settings, revision })
+}
+
+async fn set(
+    service: &Workforce,
+    request: &v1::SetScheduleSettingsRequest,
+    call: &ForwardCall,
+) -> Result<v1::SetScheduleSettingsResponse, Refusal> {
+    require_unlimited(service_kit::principal(call)?, "change the settings")?;
+    let settings =
+        (request.settings.as_ref()).ok_or_else(|| field_invalid("settings", "is required"))?;
+    check(settings)?;
+    let store = &service.context.store;
+    let rule = || async {
+        let read = store.get::<SettingsRecord>(CONTROL_GROUP, ID).await?;
+        if read.as_ref().map_or(0, |read| read.revision) != request.revision {
+            let message = "the schedule settings have changed; read them and try again";
+            return Err(refusal(ErrorReason::Conflict, message));
+        }
+        let mut writes = Transaction::default();
+        let record = SettingsRecord {
+            settings: Some(settings.clone()),
+        };
+        writes.create_or_update(read.as_ref(), &record);
+        let old = service.setup().await?;
+        let new = Setup {
+            settings: settings.clone(),
+            ..old.clone()
+        };
+        service.update_enforcement(&old, &new, &mut writes).await?;
+        Ok((writes, v1::SetScheduleSettingsResponse {}))
+    };
+    let target = (CONTROL_GROUP, request.request_id.as_str());
+    store.write(call, target, rule).await
+}

@@ -1,0 +1,129 @@
+//! Combines the routing configuration and the settings: who is planned, where, and for which queues.
+
+use std::sync::Arc;
+
+use jiff::tz::{TimeZone, TimeZoneDatabase};
+use proto_api::v1::{Principal, Refusal};
+use requests::errors::{no_routing_config, not_found, permission_denied};
+use types::ids::{QueueId, SiteId};
+use types::routing_config::{AgentProfile, OverflowStep, Pool, Requirement, RoutingConfig};
+
+use crate::Workforce;
+use crate::v1::{AgentContract, ScheduleSettings, WorkingTimeRules};
+
+/// The routing configuration and the settings at one moment.
+#[derive(Clone)]
+pub(crate) struct Setup {
+    pub(crate) config: Arc<RoutingConfig>,
+    pub(crate) settings: ScheduleSettings,
+}
+
+impl Workforce {
+    /// Reads the routing configuration and the settings.
+    pub(crate) async fn setup(&self) -> Result<Setup, Refusal> {
+        let config = (self.context.cluster.routing_config()).ok_or_else(no_routing_config)?;
+        let (settings, _) = self.settings().await?;
+        Ok(Setup { config, settings })
+    }
+}
+
+impl Setup {
+    /// Returns an agent's profile, or `NOT_FOUND`.
+    pub(crate) fn profile(&self, agent: &str) -> Result<&AgentProfile, Refusal> {
+        service_kit::agent_profile(&self.config, agent).ok_or_else(|| not_found("agent", agent))
+    }
+
+    /// Returns a site's time zone.
+    pub(crate) fn zone(&self, site: &SiteId) -> TimeZone {
+        let name = self.config.sites.get(site).map(|site| &site.time_zone);
+        let zone = name.and_then(|name| TimeZoneDatabase::bundled().get(name).ok());
+        zone.unwrap_or(TimeZone::UTC)
+    }
+
+    /// Returns the working-time rules.
+    pub(crate) fn rules(&self) -> WorkingTimeRules {
+        self.settings.rules.unwrap_or_default()
+    }
+
+    /// Returns an agent's contract, if it differs from the rules for everyone.
+    pub(crate) fn contract(&self, agent: &str) -> Option<&AgentContract> {
+        self.settings.contracts.iter().find(|it| it.agent == agent)
+    }
+
+    /// Returns the agents who are not excluded from planning, ordered by ID.
+    pub(crate) fn planned_agents(&self) -> impl Iterator<Item = (&str, &AgentProfile)> {
+        let agents = self.config.agents.iter().map(|(id, it)| (id.as_str(), it));
+        agents.filter(|(id, _)| !self.contract(id).is_some_and(|it| it.excluded))
+    }
+
+    /// Returns true if the agent counts toward a queue's service level.
+    ///
+    /// The agent must be eligible before the service-level threshold has passed. Any overflow step
+    /// may admit their site or the reserve pool. Every channel account that defaults to the queue
+    /// must allow the site.
+    pub(crate) fn covers(&self, agent: &AgentProfile, queue: &str) -> bool {
+        let id = QueueId::new(queue).ok();
+        let Some(rules) = id.and_then(|id| self.config.queues.get(&id)) else {
+            return false;
+        };
+        let is_in_time = |step: &&OverflowStep| step.after_ms <= rules.service_level.threshold_ms;
+        let steps = rules.overflow.iter().take_while(is_in_time).count();
+        let is_met = |it: &Requirement| match it {
+            Requirement::Sites(_) => true,
+            Requirement::Pools(_) if agent.pool == Pool::Reserve => true,
+            _ => it.is_met_by(agent),
+        };
+        let mut accounts = self.config.channel_accounts.values();
+        rules.is_eligible(agent)
+            && rules.requirements_at(steps).iter().all(is_met)
+            && accounts.all(|it| it.queue.as_str() != queue || it.residency.allows(&agent.site))
+    }
+
+    /// Returns true if the agent is within a supervisor's sites and queues.
+    pub(crate) fn manages(&self, caller: &Principal, agent: &AgentProfile) -> bool {
+        let (sites, queues) = (&caller.sites, &caller.queues);
+        (sites.is_empty() || sites.iter().any(|site| site == agent.site.as_str()))
+            && (queues.is_empty() || queues.iter().any(|queue| self.covers(agent, queue)))
+    }
+
+    /// Returns the planned agents that the caller manages at a site, or at all sites if it is empty.
+    pub(crate) fn select(
+        &self,
+        caller: &Principal,
+        site: &str,
+    ) -> Result<Vec<(&str, &AgentProfile)>, Refusal> {
+        if !site.is_empty() && !self.config.sites.keys().any(|it| it.as_str() == site) {
+            return Err(not_found("site", site));
+        }
+        let is_selected = |(_, it): &(&str, &AgentProfile)| {
+            (site.is_empty() || it.site.as_str() == site) && self.manages(caller, it)
+        };
+        Ok(self.planned_agents().filter(is_selected).collect())
+    }
+
+    /// Returns the profile of an agent that the caller manages, or a refusal.
+    pub(crate) fn managed(
+        &self,
+        caller: &Principal,
+        agent: &str,
+    ) -> Result<&AgentProfile, Refusal> {
+        let profile = Some(self.profile(agent)?).filter(|it| self.manages(caller, it));
+        profile
+            .ok_or_else(|| permission_denied(format!("{agent} is outside your sites and queues")))
+    }
+}
+
+/// Returns true if the solver plans the agent. Reserve and back-office agents are scheduled by hand.
+pub(crate) fn is_generated(agent: &AgentProfile) -> bool {
+    matches!(agent.pool, Pool::Frontline | Pool::Outsourcer)
+}
+
+/// Refuses a supervisor who is limited to sites or queues. `action` is such as "change the settings".
+pub(crate) fn require_unlimited(caller: &Principal, action: &str) -> Result<(), Refusal> {
+    match caller.sites.is_empty() && caller.queues.is_empty() {
+        true => Ok(()),
+        false => Err(permission_denied(format!(
+            "a supervisor who is limited to sites or queues cannot {action}"
+        ))),
+    }
+}

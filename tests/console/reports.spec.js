@@ -1,0 +1,126 @@
+// Reports and customer regions: from a conversation that has just ended to its transcript, and what a region's profile changes.
+
+import { readFile } from "node:fs/promises";
+
+import { acceptOffer, goReady } from "./support/desk.js";
+import { expect, expectAccessible, newId, signIn, test } from "./support/fixtures.js";
+import { connectChannels } from "./support/simulator.js";
+import { logInAgent, openWidget, send, transcript } from "./support/widget.js";
+
+const button = (scope, name) => scope.getByRole("button", { name, exact: true });
+const tile = (page, name) => page.getByRole("group", { name, exact: true });
+
+test("a conversation that has just ended is in the report, and a drill-down opens it", async ({ page, cluster, team }) => {
+  const agent = await logInAgent(cluster, team, page);
+  await signIn(page, cluster.url, team.supervisor, `/reports?queue=${team.queue}`);
+  await expect(button(tile(page, "Answered"), "0")).toBeVisible();
+  const { conversationId, api } = await team.openConversation("Where is my refund?");
+  await agent.accept();
+  await agent.reply("It is on its way.");
+  await api("ConversationService/Close", { requestId: newId(), conversationId });
+  await agent.finishWrapUp();
+  await expect(async () => {
+    await button(page, "Refresh").click();
+    await expect(button(tile(page, "Answered"), "1")).toBeVisible({ timeout: 500 });
+  }).toPass({ timeout: 5_000 });
+
+  await test.step("the table is grouped and exported", async () => {
+    await page.getByLabel("Group by").selectOption("agent");
+    await expect(page.getByRole("rowheader", { name: "Ada Lovelace" })).toBeVisible();
+    const [download] = await Promise.all([page.waitForEvent("download"), button(page, "Export CSV").click()]);
+    expect(await readFile(await download.path(), "utf8")).toContain(team.agent);
+  });
+
+  await test.step("a number leads to the transcript, and back", async () => {
+    await button(page.getByRole("row", { name: "Ada Lovelace" }), "1").first().click();
+    await page.getByRole("dialog").getByRole("link", { name: conversationId }).click();
+    await expect(page.getByRole("log")).toContainText("It is on its way.");
+    await page.goBack();
+    await expect(page.getByRole("dialog")).toContainText("1 result");
+  });
+});
+
+test("sample history fills every panel", async ({ page, cluster, team }) => {
+  await cluster.api("ReportService/CreateSampleHistory", { requestId: newId(), days: 15 });
+  await connectChannels(cluster, team);
+  await signIn(page, cluster.url, "admin", "/reports?zone=Asia/Shanghai");
+  await expect(page.getByText("Sample data")).toBeVisible();
+  await button(page, "Definition of AHT").focus();
+  await expect(page.getByRole("tooltip")).toContainText("Average handle time");
+  await expectAccessible(page, "reports");
+
+  await test.step("the keyboard drills down from the chart and the heat map", async () => {
+    await page.getByRole("application", { name: "Offered" }).focus();
+    for (const key of ["ArrowRight", "Enter"]) await page.keyboard.press(key);
+    await expect(page.getByRole("dialog").getByRole("rowheader", { name: "Sample data" }).first()).toBeVisible();
+    await expectAccessible(page, "reports-drill-down");
+    await page.keyboard.press("Escape");
+    await page.getByRole("grid").getByRole("button").first().focus();
+    await page.keyboard.press("ArrowDown");
+    const [, count] = (await page.locator(":focus").getAttribute("aria-label")).match(/^Tue.*: (\d+)$/);
+    await page.keyboard.press("Enter");
+    await expect(page.getByRole("dialog")).toContainText(`${count} result`);
+    await page.keyboard.press("Escape");
+  });
+
+  await test.step("a filtered report is scheduled", async () => {
+    await button(page, "Add filter").click();
+    await page.getByLabel("Filter by").selectOption("region");
+    await page.getByLabel("Value", { exact: true }).selectOption("fra");
+    await button(page, "Apply").click();
+    await expect(page).toHaveURL(/region=fra/);
+    await button(page, "Email this report").click();
+    await page.getByLabel("Name", { exact: true }).fill("Germany");
+    await page.getByLabel("Recipients").fill("sue@example.com");
+    await button(page, "Save").click();
+    await expect(page.getByRole("row", { name: "Germany" })).toContainText("Weekly");
+    const [{ query }] = (await cluster.api("ReportService/ListReportSubscriptions")).subscriptions;
+    expect(query).toMatchObject({ timeZone: "Asia/Shanghai", filters: [{ values: ["fra"] }] });
+  });
+
+  await test.step("a custom range is split into quarter hours", async () => {
+    await page.getByLabel("Period", { exact: true }).selectOption("custom");
+    await page.getByLabel("To", { exact: true }).fill(await page.getByLabel("From", { exact: true }).inputValue());
+    await page.getByLabel("Interval", { exact: true }).selectOption("quarter_hour");
+    await button(page, "View as table").click();
+    await expect(page.getByRole("figure").getByRole("rowheader")).toHaveCount(96);
+  });
+
+  await test.step("the navigation fits a small laptop", async () => {
+    await page.setViewportSize({ width: 1280, height: 720 });
+    await expect(page.getByRole("navigation", { name: "Main" }).getByRole("button")).toBeInViewport({ ratio: 1 });
+  });
+});
+
+test("a region's profile reaches a waiting customer and their agent", async ({ page, cluster, team, newPerson }) => {
+  await signIn(page, cluster.url, "admin", "/settings/regions/fra");
+  await page.getByLabel("Form of address").fill("Use Sie.");
+  // The test may cross midnight.
+  for (const day of [0, 1]) {
+    await button(page, "Add holiday").click();
+    await page.getByLabel(`Date ${day + 1}`, { exact: true }).fill(new Date(Date.now() + day * 86_400_000).toISOString().slice(0, 10));
+    await page.getByLabel(`Holiday ${day + 1}`, { exact: true }).fill("Harvest Festival");
+  }
+  await page.getByLabel("Time zone").selectOption("UTC");
+  await page.getByLabel("Post the holding message").check();
+  await page.getByLabel("Post after (seconds)").fill("1");
+  await button(page, "Add language").click();
+  await page.getByLabel("Language 1", { exact: true }).fill("en");
+  await page.getByLabel("Text 1").fill("We will be with you soon.");
+  await button(page, "Save").click();
+  await expect(page.getByText("No unsaved changes")).toBeVisible();
+  await expectAccessible(page, "region-profile");
+  await page.getByRole("link", { name: "Customer regions" }).first().click();
+  await button(page, "Estimate now").click();
+  await expect(page.getByRole("row", { name: "Frankfurt" })).toContainText("0:01");
+
+  const widget = await openWidget(page, cluster, team.account);
+  await send(widget, "Hello");
+  await expect(transcript(widget).getByText("We will be with you soon.")).toHaveCount(1);
+  const desk = await newPerson();
+  await signIn(desk, cluster.url, team.agent, "/desk");
+  await goReady(desk);
+  await acceptOffer(desk);
+  await expect(tile(desk, "Customer region")).toContainText(/Frankfurt.*in UTC.*Harvest Festival.*Use Sie\./);
+  await expectAccessible(desk, "region-card");
+});
