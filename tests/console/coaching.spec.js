@@ -43,7 +43,7 @@ test("an admin changes a weight and exports the scorecards", async ({ page, clus
   await page.getByLabel("Adherence: weight").fill("15");
   await expectAccessible(page, "coaching-goals");
   await button(page, "Save").click();
-  await expect(page.getByText("Saved", { exact: true })).toBeVisible();
+  await expect(page.getByText("Saved.", { exact: true })).toBeVisible();
   await tab(page, "Scorecards");
   const download = page.waitForEvent("download");
   await button(page, "Export CSV").click();

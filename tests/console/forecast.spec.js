@@ -5,9 +5,9 @@ import { expect, expectAccessible, signIn, test } from "./support/fixtures.js";
 const DAY_MS = 86_400_000;
 const button = (scope, name) => scope.getByRole("button", { name, exact: true });
 
-/** Four weeks in which 09:00 to 10:00 has the textbook load of 200 conversations of 180 s. */
+/** A month up to today in which 09:00 to 10:00 has the textbook load of 200 conversations of 180 s. */
 function history() {
-  const days = Array.from({ length: 28 }, (_, at) => new Date(Date.now() - (at + 2) * DAY_MS).toISOString().slice(0, 10));
+  const days = Array.from({ length: 31 }, (_, at) => new Date(Date.now() - at * DAY_MS).toISOString().slice(0, 10));
   const rows = days.flatMap((day) => [`${day}T09:00,100,180`, `${day}T09:30,100,180`]);
   return ["time,contacts,handle_seconds", ...rows, rows[0]].join("\n");
 }
@@ -27,7 +27,7 @@ test("a planner forecasting a new queue", async ({ page, cluster, team }) => {
     await upload("time,contacts\nyesterday,3");
     await expect(dialog.getByRole("alert")).toContainText("line 2: expected a time");
     await upload(history());
-    await expect(page.getByText("Days imported: 28. Duplicate rows: 1.")).toBeVisible();
+    await expect(page.getByText("Days imported: 31. Duplicate rows: 1.")).toBeVisible();
     await expect(page.getByRole("region", { name: "Past accuracy" })).toContainText("0% error (WAPE)");
     await button(page, "Next week").click();
     await button(page, "Next week").click();

@@ -27,6 +27,7 @@ test.beforeEach(async ({ cluster }) => {
 });
 
 test("a review with an appeal", async ({ page: sue, cluster, team, newPerson }) => {
+  test.slow();
   const [id, ada, admin] = [await handled(cluster, team, sue), await newPerson(), await newPerson()];
   await signIn(sue, cluster.url, team.supervisor, `/conversations/${id}`);
   await button(sue, "Review").click();

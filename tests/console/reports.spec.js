@@ -19,10 +19,10 @@ test("a conversation that has just ended is in the report, and a drill-down open
   await agent.reply("It is on its way.");
   await api("ConversationService/Close", { requestId: newId(), conversationId });
   await agent.finishWrapUp();
-  await expect(async () => {
-    await button(page, "Refresh").click();
-    await expect(button(tile(page, "Answered"), "1")).toBeVisible({ timeout: 500 });
-  }).toPass({ timeout: 5_000 });
+  const query = { filters: [{ property: "REPORT_GROUPING_QUEUE", values: [team.queue] }] };
+  await expect.poll(async () => (await cluster.api("ReportService/RunReport", { query })).total.values.answered, { timeout: 5_000 }).toBe(1);
+  await button(page, "Refresh").click();
+  await expect(button(tile(page, "Answered"), "1")).toBeVisible();
 
   await test.step("the table is grouped and exported", async () => {
     await page.getByLabel("Group by").selectOption("agent");

@@ -183,6 +183,30 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
         Command::Replay(args) => replay::run(args, terminal).await,
         Command::Attachment(args) => attachment::run(args).await,
         Command::Customer(args) => customer::run(args, terminal).await,
+        Command::CannedReply(args) => canned_reply::run(args).await,
+        Command::TeamChat(args) => team_chat::run(args).await,
+        Command::Wallboard(args) => wallboard::run(args).await,
+        Command::Widget(args) => widget::run(args).await,
+        Command::Channel(args) => channel::run(args, terminal).await,
+        Command::Hotline(args) => hotline::run(args).await,
+        Command::Callback(args) => callback::run(args).await,
+        Command::Webhook(args) => webhook::run(args, terminal).await,
+        Command::Event(args) => event::run(args).await,
+        Command::Log(args) => log::run(args).await,
+        Command::Audit(args) => audit::run(args).await,
+        Command::SupportBundle(args) => support_bundle::run(args).await,
+        Command::Key(args) => match args.command {
+            args::KeyCommand::Rotate(args) => keys::rotate(&args).await,
+        },
+        Command::Upgrade(args) => upgrade::run(args.command, terminal).await,
+        Command::Version(args) => version(&args),
+        other => run_service_command(other).await,
+    }
+}
+
+/// Runs a command of the services for customer care, workforce management and reports.
+async fn run_service_command(command: Command) -> Result<Exit, CliError> {
+    match command {
         Command::Ticket(args) => cli_services::ticket::run(args).await,
         Command::Knowledge(args) => cli_services::knowledge::run(args).await,
         Command::Bot(args) => cli_services::bot::run(args).await,
@@ -195,37 +219,8 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
         Command::Intraday(args) => cli_services::intraday::run(args).await,
         Command::Quality(args) => cli_services::quality::run(args).await,
         Command::Coaching(args) => cli_services::coaching::run(args).await,
-        Command::CannedReply(args) => canned_reply::run(args).await,
-        Command::TeamChat(args) => team_chat::run(args).await,
-        Command::Wallboard(args) => wallboard::run(args).await,
-        Command::Widget(args) => widget::run(args).await,
-        Command::Channel(args) => channel::run(args, terminal).await,
-        Command::Hotline(args) => hotline::run(args).await,
-        Command::Callback(args) => callback::run(args).await,
-        Command::Webhook(args) => webhook::run(args, terminal).await,
-        Command::Event(args) => event::run(args).await,
-        Command::Log(args) => log::run(args).await,
-        Command::Audit(args) => audit::run(args).await,
         Command::Report(args) => cli_services::report::run(args).await,
-        Command::SupportBundle(args) => support_bundle::run(args).await,
-        Command::Key(args) => match args.command {
-            args::KeyCommand::Rotate(args) => keys::rotate(&args).await,
-        },
-        Command::Upgrade(args) => upgrade::run(args.command, terminal).await,
-        Command::Version(args) => version(&args),
-        Command::Dev(_)
-        | Command::Init(_)
-        | Command::Serve(_)
-        | Command::Join(_)
-        | Command::Recover(_)
-        | Command::Backup(_)
-        | Command::BootstrapSecret(_)
-        | Command::Preflight(_)
-        | Command::Config(_)
-        | Command::Token(_)
-        | Command::Whatif(_)
-        | Command::Completion(_)
-        | Command::Man(_) => Err(CliError::new("this command does not connect to a cluster")),
+        _ => Err(CliError::new("this command does not connect to a cluster")),
     }
 }
 

@@ -251,13 +251,8 @@ fn services(
     let calendar = CalendarClock::new(env.clock.clone());
     let outer = (stop, deps, &calendar);
     let control_sync = ControlSync::spawn(env, control.group.clone(), stop.clone());
-    let cells = build_cells(
-        env,
-        storage,
-        (control, &control_sync),
-        (&forwarder, &connected_edges),
-        outer,
-    );
+    let edges = (&forwarder, &connected_edges);
+    let cells = build_cells(env, storage, (control, &control_sync), edges, outer);
     let proposer = Proposer::new(
         Arc::new(control.group.clone()),
         control.state.clone(),

@@ -6,7 +6,7 @@ use jiff::tz::TimeZone;
 use crate::shift::{local_time, to_ms};
 use crate::*;
 
-/// Returns a week in Berlin with one queue that needs nobody.
+/// Returns a week in Berlin with one queue that needs no agents.
 pub(crate) fn week(agents: usize) -> Problem {
     let (zone, first_day) = (TimeZone::get("Europe/Berlin").unwrap(), date(2027, 1, 11));
     let agent = |number| Agent {

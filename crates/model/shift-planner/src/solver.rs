@@ -70,7 +70,7 @@ pub fn solve(problem: &Problem, should_stop: &dyn Fn() -> bool) -> Result<Plan, 
 }
 
 /// Rounds a group's running total of shifts, and gives each shift to the agent who has the fewest
-/// among those whom the rules allow.
+/// among those that the rules allow.
 fn assign(search: &mut Search, group: &GroupCounts) {
     let (roster, mut owed) = (search.roster, 0.0);
     for &(at, count) in &group.shifts {

@@ -7,7 +7,7 @@
 //! offers in the same way as the end of a shift, but never take conversations away.
 
 use std::cell::OnceCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use acd::State;
 use acd::agent::{Agent, Shift};
@@ -38,6 +38,8 @@ pub(crate) struct ShiftTracker {
     /// The start of the grace period for agents whose shift ended abruptly, for example after a
     /// configuration change.
     abrupt_ends: BTreeMap<AgentId, u64>,
+    /// The agents who are on shift, and are `Ending` only because of a break or the daily limit.
+    resting: BTreeSet<AgentId>,
     roster: Option<(RoutingConfigVersion, Roster<AgentId>)>,
 }
 
@@ -50,11 +52,12 @@ impl ShiftTracker {
             return Vec::new();
         };
         self.next_check_ms = now_ms.saturating_add(CHECK_INTERVAL_MS);
-        let abrupt_ends = &mut self.abrupt_ends;
+        let (abrupt_ends, resting) = (&mut self.abrupt_ends, &mut self.resting);
         abrupt_ends.retain(|_, since_ms| now_ms < since_ms.saturating_add(2 * GRACE_MS));
         let version = state.meta().config_version;
         if self.roster.as_ref().is_none_or(|(of, _)| *of != version) {
             self.roster = Some((version, roster(config)));
+            resting.retain(|agent| config.agents.contains_key(agent));
         }
         let Some((_, roster)) = &self.roster else {
             return Vec::new();
@@ -80,16 +83,20 @@ impl ShiftTracker {
                     .filter(|(.., rules)| rules.is_eligible(&agent.profile));
                 served.map(|(queue, ms, _)| (*queue, *ms)).collect()
             };
+            let was_resting = resting.remove(&agent.name);
             let status = |at_ms| plans.shift_status(roster, &agent.name, at_ms);
             let (shift, no_time_queues) = match shift(status, wall_ms, expected) {
                 (Shift::On, no_time_queues) => (Shift::On, no_time_queues),
                 _ if is_called_in(inputs, status, agent) => (Shift::On, Vec::new()),
-                (Shift::Over, _) => (over(abrupt_ends, agent, now_ms), Vec::new()),
+                (Shift::Over, _) => (over(abrupt_ends, agent, was_resting, now_ms), Vec::new()),
                 ending => ending,
             };
             let rests = plans.is_paused(&agent.name, wall_ms) || agent.has_reached_daily_limit();
             let (shift, no_time_queues) = match shift {
-                Shift::On if rests => (Shift::Ending, Vec::new()),
+                Shift::On if rests => {
+                    resting.insert(agent.name.clone());
+                    (Shift::Ending, Vec::new())
+                }
                 shift => (shift, no_time_queues),
             };
             (shift != agent.shift || no_time_queues != agent.no_time_queues).then(|| SetShift {
@@ -111,10 +118,15 @@ fn needs_shift_check(agent: &Agent) -> bool {
         || agent.has_reached_daily_limit()
 }
 
-/// Returns the state of an agent who is off shift. An agent who was on shift until just now gets
-/// the usual grace period, so that work is never taken away abruptly.
-fn over(abrupt_ends: &mut BTreeMap<AgentId, u64>, agent: &Agent, now_ms: u64) -> Shift {
-    if agent.shift == Shift::On && agent.session.is_some() {
+/// Returns the state of an agent who is off shift. An agent who was on shift until just now, also if
+/// resting, gets the usual grace period, so that work is never taken away abruptly.
+fn over(
+    abrupt_ends: &mut BTreeMap<AgentId, u64>,
+    agent: &Agent,
+    was_resting: bool,
+    now_ms: u64,
+) -> Shift {
+    if (agent.shift == Shift::On || was_resting) && agent.session.is_some() {
         abrupt_ends.insert(agent.name.clone(), now_ms);
     }
     let since_ms = abrupt_ends.get(&agent.name);
@@ -270,15 +282,22 @@ mod tests {
         let mut agent = Agent::new(ana, Arc::new(profile));
         let mut abrupt_ends = BTreeMap::new();
         assert_eq!(
-            over(&mut abrupt_ends, &agent, 0),
+            over(&mut abrupt_ends, &agent, false, 0),
             Shift::Over,
             "the agent is not signed in"
         );
         agent.session = Some(types::ids::Session(1));
-        assert_eq!(over(&mut abrupt_ends, &agent, 1_000), Shift::Ending);
+        assert_eq!(over(&mut abrupt_ends, &agent, false, 1_000), Shift::Ending);
         agent.shift = Shift::Ending;
         let until_ms = 1_000 + GRACE_MS;
-        assert_eq!(over(&mut abrupt_ends, &agent, until_ms - 1), Shift::Ending);
-        assert_eq!(over(&mut abrupt_ends, &agent, until_ms), Shift::Over);
+        assert_eq!(
+            over(&mut abrupt_ends, &agent, false, until_ms - 1),
+            Shift::Ending
+        );
+        assert_eq!(over(&mut abrupt_ends, &agent, false, until_ms), Shift::Over);
+        assert_eq!(
+            over(&mut abrupt_ends, &agent, true, until_ms),
+            Shift::Ending
+        );
     }
 }

@@ -72,6 +72,16 @@ pub struct TimeSlice {
     pub mean_wait_ms: u64,
 }
 
+impl TimeSlice {
+    /// Counts a customer. `mean_wait_ms` holds the sum until all customers are counted.
+    fn add(&mut self, outcome: &CustomerOutcome, is_within_threshold: bool) {
+        self.arrived += 1;
+        self.abandoned += u64::from(outcome.agent.is_none());
+        self.late += u64::from(!is_within_threshold);
+        self.mean_wait_ms += outcome.waited_ms;
+    }
+}
+
 /// The results for all customers in one actual or simulated run.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -446,10 +456,7 @@ fn summary(
             .iter_mut()
             .rfind(|it| it.start_wall_ms <= wall_ms)
         {
-            slice.arrived += 1;
-            slice.abandoned += u64::from(outcome.agent.is_none());
-            slice.late += u64::from(!within);
-            slice.mean_wait_ms += outcome.waited_ms;
+            slice.add(&outcome, within);
         }
         let sums = queues.entry(queue).or_default();
         sums.add(customer.at_ms, &outcome, (within, short));

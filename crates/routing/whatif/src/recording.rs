@@ -247,6 +247,7 @@ impl Recorder {
             measured_period: covered_period.start - self.recorded_period.start
                 ..covered_period.end - self.recorded_period.start,
         }
+        .with_bounded_patience()
     }
 
     /// Returns the supervisors' queue pauses and resumptions. Those before the warm-up (the hour
@@ -390,6 +391,16 @@ pub struct Recording {
 }
 
 impl Recording {
+    /// Makes every customer leave soon after the recording ends, so that a replay does not spend a
+    /// simulated day looking for agents who never return.
+    fn with_bounded_patience(mut self) -> Self {
+        let latest_ms = self.end_ms() + COOL_DOWN_MS;
+        for customer in &mut self.workload.customers {
+            customer.patience_ms = customer.patience_ms.min(latest_ms - customer.at_ms);
+        }
+        self
+    }
+
     /// Returns the time of the last recorded duty change or end of a wait, in milliseconds since the
     /// start of the warm-up. The recording does not show who was available after it.
     pub(crate) fn end_ms(&self) -> u64 {

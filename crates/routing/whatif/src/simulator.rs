@@ -503,11 +503,8 @@ impl Simulator<'_> {
                 for request in request {
                     let there = self.cells[there(*to)].cell.state();
                     let report = there.presence_report(request.clone(), now);
-                    if self.cells[from]
-                        .cell
-                        .state()
-                        .remote_lease_report_has_effect(&report)
-                    {
+                    let here = self.cells[from].cell.state();
+                    if here.remote_lease_report_has_effect(&report) {
                         drop(self.propose(from, Command::RemoteAgentPresence(report)));
                     }
                 }

@@ -28,7 +28,8 @@ use requests::validate;
 use service_kit::{
     CONTROL_GROUP, Coaching, Entity, Order, Registry, Scan, ServiceContext, agent_profile,
 };
-use types::routing_config::{AgentProfile, RoutingConfig};
+use types::ids::QueueId;
+use types::routing_config::{AgentProfile, OverflowStep, Pool, Requirement, RoutingConfig};
 
 /// The service's public API.
 #[allow(missing_docs, clippy::all, reason = "generated code")]
@@ -41,12 +42,14 @@ const DAY_MS: u64 = 86_400_000;
 /// The service's state on one node.
 struct Service {
     context: ServiceContext,
+    figures: scorecards::Cache,
 }
 
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry) {
     let service = Arc::new(Service {
         context: context.clone(),
+        figures: scorecards::Cache::default(),
     });
     let link: Arc<dyn Coaching> = service.clone();
     context.links.coaching.set(&link);
@@ -84,14 +87,33 @@ impl Service {
     }
 }
 
+/// Returns true if schedules count the agent toward a queue: they are eligible before its
+/// service-level threshold has passed. Later overflow steps may only admit their site or the reserve
+/// pool, because the last step often admits everyone.
+fn staffs(config: &RoutingConfig, agent: &AgentProfile, queue: &str) -> bool {
+    let id = QueueId::new(queue).ok();
+    let Some(rules) = id.and_then(|id| config.queues.get(&id)) else {
+        return false;
+    };
+    let is_in_time = |step: &&OverflowStep| step.after_ms <= rules.service_level.threshold_ms;
+    let steps = rules.overflow.iter().take_while(is_in_time).count();
+    let is_met = |it: &Requirement| match it {
+        Requirement::Sites(_) => true,
+        Requirement::Pools(_) if agent.pool == Pool::Reserve => true,
+        _ => it.is_met_by(agent),
+    };
+    let mut accounts = config.channel_accounts.values();
+    rules.is_eligible(agent)
+        && rules.requirements_at(steps).iter().all(is_met)
+        && accounts.all(|it| it.queue.as_str() != queue || it.residency.allows(&agent.site))
+}
+
 /// Returns true if the caller is more than an agent, and the agent is within their sites and queues.
 fn supervises(config: &RoutingConfig, caller: &Principal, agent: &str) -> bool {
     let (sites, queues) = (&caller.sites, &caller.queues);
     let is_covered = |profile: &AgentProfile| {
-        let mut own =
-            (config.queues.iter()).filter(|(id, _)| queues.iter().any(|it| it == id.as_str()));
         (sites.is_empty() || sites.iter().any(|site| site == profile.site.as_str()))
-            && (queues.is_empty() || own.any(|(_, queue)| queue.is_eligible(profile)))
+            && (queues.is_empty() || queues.iter().any(|it| staffs(config, profile, it)))
     };
     let is_unlimited = sites.is_empty() && queues.is_empty();
     caller.role() != Role::Agent

@@ -142,7 +142,11 @@ pub(crate) fn rank(
 }
 
 /// Formats scorecards as CSV, with the value and the points of each measure.
-pub(crate) fn to_csv(month: &str, cards: &[AgentScorecard]) -> Result<String, csv::Error> {
+pub(crate) fn to_csv(
+    month: &str,
+    cards: &[AgentScorecard],
+    has_sample: bool,
+) -> Result<String, csv::Error> {
     let mut writer = csv::Writer::from_writer(Vec::new());
     let first = [
         "month", "agent", "name", "site", "team", "handled", "rank", "score",
@@ -155,7 +159,8 @@ pub(crate) fn to_csv(month: &str, cards: &[AgentScorecard]) -> Result<String, cs
         };
         [format!("{name}_{suffix}"), format!("{name}_points")]
     });
-    writer.write_record(first.map(str::to_owned).into_iter().chain(measures))?;
+    let header = first.map(str::to_owned).into_iter().chain(measures);
+    writer.write_record(header.chain(["sample_data".to_owned()]))?;
     let decimal = |value: Option<f64>| value.map_or_else(String::new, |it| format!("{it:.1}"));
     for card in cards {
         let names = [
@@ -174,7 +179,8 @@ pub(crate) fn to_csv(month: &str, cards: &[AgentScorecard]) -> Result<String, cs
         let results = card.results().into_iter();
         let results = results.flat_map(|it| [it.map(|it| it.value), it.map(|it| it.points)]);
         let names = names.into_iter().map(escape_formula);
-        writer.write_record(names.chain(totals).chain(results.map(decimal)))?;
+        let fields = names.chain(totals).chain(results.map(decimal));
+        writer.write_record(fields.chain([has_sample.to_string()]))?;
     }
     writer.flush()?;
     Ok(String::from_utf8_lossy(writer.get_ref()).into_owned())

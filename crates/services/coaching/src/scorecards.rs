@@ -18,6 +18,25 @@ use types::routing_config::RoutingConfig;
 
 use crate::{Service, display_name, may_see, score, settings, v1};
 
+/// How long a month's figures are reused. Settings apply immediately.
+pub(crate) const CACHE_MS: u64 = 10_000;
+const CACHED_MONTHS_MAX: usize = 12;
+
+/// A month's figures, before goals and weights are applied.
+#[derive(Clone)]
+pub(crate) struct Figures {
+    start_wall_ms: u64,
+    read_wall_ms: u64,
+    totals: Vec<AgentTotals>,
+    /// The quality scores and the adherence, by agent.
+    shares: [BTreeMap<String, f64>; 2],
+    missing_sites: BTreeSet<String>,
+    has_sample: bool,
+}
+
+/// Recent figures, oldest first. The lock is held while reading, so that one scan runs at a time.
+pub(crate) type Cache = futures::lock::Mutex<Vec<Figures>>;
+
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
     handlers.add::<v1::GetScorecardsRequest>(|service, request, call| {
         Box::pin(get(service, request, call))
@@ -83,40 +102,62 @@ fn build(
     agents.into_iter().map(card).collect()
 }
 
-async fn get(
-    service: &Service,
-    request: &v1::GetScorecardsRequest,
-    call: &ForwardCall,
-) -> Result<v1::GetScorecardsResponse, Refusal> {
-    let (caller, config, links) = (principal(call)?, service.config()?, &service.context.links);
-    let (settings, _) = service.settings().await?;
-    let (month, wall_ms) = month(&request.month, &settings.time_zone, service.now_ms())?;
+/// Returns a month's recent figures, or reads them.
+async fn figures(service: &Service, wall_ms: Range<u64>) -> Result<Figures, Refusal> {
+    let mut cache = service.figures.lock().await;
+    let (links, now_ms) = (&service.context.links, service.now_ms());
+    cache.retain(|it| now_ms.abs_diff(it.read_wall_ms) < CACHE_MS);
+    if let Some(found) = cache.iter().find(|it| it.start_wall_ms == wall_ms.start) {
+        return Ok(found.clone());
+    }
     let (history, quality) = (links.history.get()?, links.quality.get()?);
     let schedules = links.schedules.get()?;
     let (totals, reviews, adherence) = futures::try_join!(
         history.agent_totals(wall_ms.clone()),
         quality.agent_scores(wall_ms.clone()),
-        schedules.adherence(wall_ms),
+        schedules.adherence(wall_ms.clone()),
     )?;
-    let shares = [reviews.rows, adherence].map(BTreeMap::from_iter);
-    let mut scorecards = build((&config, &settings), totals.rows, shares);
+    let missing = totals.missing_sites.into_iter();
+    let figures = Figures {
+        start_wall_ms: wall_ms.start,
+        read_wall_ms: service.now_ms(),
+        totals: totals.rows,
+        shares: [reviews.rows, adherence].map(BTreeMap::from_iter),
+        missing_sites: missing.chain(reviews.missing_sites).collect(),
+        has_sample: totals.has_sample || reviews.has_sample,
+    };
+    if cache.len() == CACHED_MONTHS_MAX {
+        cache.remove(0);
+    }
+    cache.push(figures.clone());
+    Ok(figures)
+}
+
+async fn get(
+    service: &Service,
+    request: &v1::GetScorecardsRequest,
+    call: &ForwardCall,
+) -> Result<v1::GetScorecardsResponse, Refusal> {
+    let (caller, config) = (principal(call)?, service.config()?);
+    let (settings, _) = service.settings().await?;
+    let (month, wall_ms) = month(&request.month, &settings.time_zone, service.now_ms())?;
+    let figures = figures(service, wall_ms).await?;
+    let mut scorecards = build((&config, &settings), figures.totals, figures.shares);
     let board = score::rank(&settings, &mut scorecards);
     scorecards.retain(|card| may_see(&config, caller, &card.agent));
-    let csv = request.csv.then(|| score::to_csv(&month, &scorecards));
+    let csv = request
+        .csv
+        .then(|| score::to_csv(&month, &scorecards, figures.has_sample));
     let csv = csv
         .transpose()
         .map_err(|error| internal(error.to_string()))?;
-    let missing = totals
-        .missing_sites
-        .into_iter()
-        .chain(reviews.missing_sites);
     Ok(v1::GetScorecardsResponse {
         month,
         scorecards,
         board,
         settings: Some(settings),
-        missing_sites: BTreeSet::from_iter(missing).into_iter().collect(),
-        has_sample: totals.has_sample || reviews.has_sample,
+        missing_sites: figures.missing_sites.into_iter().collect(),
+        has_sample: figures.has_sample,
         csv: csv.unwrap_or_default(),
     })
 }

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use platform::memory::ManualClock;
 use proto_api::rpc::{Rpc, decode_response};
@@ -29,7 +30,10 @@ const STAFF: FixedStaff = FixedStaff(&[
 
 type Rows<T> = Result<HistoryRows<T>, Refusal>;
 
-struct World;
+#[derive(Default)]
+struct World {
+    scans: AtomicU32,
+}
 
 #[async_trait::async_trait]
 impl History for World {
@@ -46,6 +50,7 @@ impl History for World {
     }
 
     async fn agent_totals(&self, _: Range<u64>) -> Rows<AgentTotals> {
+        self.scans.fetch_add(1, Ordering::Relaxed);
         let row = |(agent, csat): (&str, f64)| AgentTotals {
             agent: agent.to_owned(),
             handled: 30,
@@ -85,7 +90,7 @@ struct Fixture {
     context: ServiceContext,
     clock: ManualClock,
     methods: MethodTable,
-    _world: Arc<World>,
+    world: Arc<World>,
 }
 
 fn supervisor_of(site: &str) -> Principal {
@@ -103,7 +108,7 @@ impl Fixture {
         let (mut context, _) = testing::context(env, config::Config::default());
         let routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
         context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
-        let (world, mut registry) = (Arc::new(World), Registry::default());
+        let (world, mut registry) = (Arc::<World>::default(), Registry::default());
         context.links.history.set(&(world.clone() as _));
         context.links.quality.set(&(world.clone() as _));
         context.links.schedules.set(&(world.clone() as _));
@@ -112,7 +117,7 @@ impl Fixture {
             context,
             clock,
             methods: registry.methods,
-            _world: world,
+            world,
         }
     }
 
@@ -211,12 +216,18 @@ async fn weights_change_the_score_and_are_validated() {
     for (weight, target) in [(101, 85.0), (5, 0.0), (5, 101.0), (5, f64::NAN)] {
         assert_eq!(set(weight, target, 0).await, Err(ErrorReason::FieldInvalid));
     }
+    let request = v1::GetScorecardsRequest::default;
+    fixture.call(ANNA, request()).await.unwrap();
     set(0, 85.0, 0).await.unwrap();
     assert_eq!(set(1, 85.0, 0).await, Err(ErrorReason::Conflict));
     let seen = fixture
         .call(ANNA, v1::GetScorecardsRequest::default())
         .await;
     assert_eq!(seen.unwrap().scorecards[0].score, Some(80.0));
+    assert_eq!(fixture.world.scans.load(Ordering::Relaxed), 1);
+    fixture.clock.advance_ms(crate::scorecards::CACHE_MS);
+    fixture.call(ANNA, request()).await.unwrap();
+    assert_eq!(fixture.world.scans.load(Ordering::Relaxed), 2);
 }
 
 #[tokio::test]
@@ -303,4 +314,18 @@ async fn cap_ends_with_onboarding_and_the_daily_limit_stays() {
     let listed = fixture.call(LI, v1::ListDevelopmentPlansRequest {}).await;
     let plan = listed.unwrap().plans.remove(0);
     assert_eq!((plan.concurrent_max, plan.daily_max), (0, 40));
+}
+
+#[test]
+fn late_overflow_step_does_not_extend_a_supervisors_reach() {
+    let mut config = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+    let queue = config.queues.get_mut(&"city-zh".parse().unwrap()).unwrap();
+    queue.overflow.last_mut().unwrap().requires.clear();
+    config.channel_accounts.clear();
+    let caller = Principal {
+        queues: vec!["city-zh".to_owned()],
+        ..STAFF.principal("sue")
+    };
+    let reached = [LI, ANNA].map(|agent| crate::supervises(&config, &caller, agent));
+    assert_eq!(reached, [true, false]);
 }

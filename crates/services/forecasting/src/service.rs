@@ -32,7 +32,7 @@ use crate::v1::{self, ForecastSettings, StaffingSettings};
 const RANGE_DAYS_MAX: u32 = 35;
 const HISTORY_DAYS: u64 = 399;
 /// How long history is reused. Settings and imports apply immediately.
-const CACHE_MS: u64 = 60_000;
+pub(crate) const CACHE_MS: u64 = 60_000;
 /// The most forecasts that a node computes at once.
 const JOBS_MAX: usize = 2;
 
@@ -64,7 +64,7 @@ type Reading<T> = (Arc<HistoryRows<T>>, u64);
 struct Cache<T>(Mutex<BTreeMap<String, Reading<T>>>);
 
 impl<T> Cache<T> {
-    /// Returns a recent reading, or awaits `read`. An empty or partial result is not kept.
+    /// Returns a recent reading, or awaits `read`. A partial result is not kept.
     async fn get(
         &self,
         key: &str,
@@ -76,7 +76,7 @@ impl<T> Cache<T> {
             return Ok(found.clone());
         }
         let found = (Arc::new(read.await?), now_ms);
-        if !found.0.rows.is_empty() && found.0.missing_sites.is_empty() {
+        if found.0.missing_sites.is_empty() {
             self.0.lock().insert(key.to_owned(), found.clone());
         }
         Ok(found)
@@ -228,6 +228,15 @@ impl Forecaster {
         self.service_level(queue).map(drop)
     }
 
+    /// Also refuses a caller who is limited to sites, because a forecast covers all of them.
+    fn authorize_write(&self, queue: &str, call: &ForwardCall) -> Result<(), Refusal> {
+        if !principal(call)?.sites.is_empty() {
+            let message = "a supervisor who is limited to sites cannot change a forecast";
+            return Err(permission_denied(message));
+        }
+        self.authorize(queue, call)
+    }
+
     async fn compute<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
         let _permit = self.jobs.acquire().await;
         self.context.env.compute.run(job).await
@@ -324,7 +333,7 @@ impl Forecaster {
         call: &ForwardCall,
     ) -> Result<v1::SetForecastSettingsResponse, Refusal> {
         let (queue, store) = (&request.queue, &self.context.store);
-        self.authorize(queue, call)?;
+        self.authorize_write(queue, call)?;
         let given = request.settings.as_ref();
         settings::validate(given.ok_or_else(|| field_invalid("settings", "is required"))?)?;
         let record = QueueSettings {
@@ -351,7 +360,7 @@ impl Forecaster {
         call: &ForwardCall,
     ) -> Result<v1::ImportForecastHistoryResponse, Refusal> {
         let (queue, store) = (&request.queue, &self.context.store);
-        self.authorize(queue, call)?;
+        self.authorize_write(queue, call)?;
         let (csv, zone) = (request.csv.clone(), self.profile(queue).await?.zone);
         let time_zone = zone.iana_name().unwrap_or("UTC").to_owned();
         let file = match request.replace && csv.is_empty() {
@@ -389,6 +398,13 @@ impl Forecaster {
     async fn need(&self, queue: String, wall_ms: Range<u64>) -> Result<QueueNeed, Refusal> {
         let job = move |outlook: Outlook| (outlook.forecast(wall_ms), outlook.staffing);
         let (forecast, model) = self.with_outlook(&queue, job).await?;
+        if !forecast.missing_sites.is_empty() {
+            let message = format!(
+                "the forecast would be too low because sites did not respond ({}); try again later",
+                forecast.missing_sites.join(", ")
+            );
+            return Err(refusal(ErrorReason::NotAllowed, message));
+        }
         let need = |it: &v1::ForecastInterval| IntervalNeed {
             start_wall_ms: it.start_wall_ms,
             contacts: it.reforecast.unwrap_or(it.contacts),
@@ -399,7 +415,7 @@ impl Forecaster {
             queue,
             intervals: forecast.intervals.iter().map(need).collect(),
             model,
-            is_rough: forecast.rough || !forecast.missing_sites.is_empty(),
+            is_rough: forecast.rough,
             has_sample: forecast.has_sample,
         })
     }
@@ -420,7 +436,7 @@ impl Forecasts for Forecaster {
         );
         let need = |queue: &QueueId| self.need(queue.as_str().to_owned(), wall_ms.clone());
         let needs: Vec<_> = config.queues.keys().map(need).collect();
-        let needs = futures::stream::iter(needs).buffered(8);
+        let needs = futures::stream::iter(needs).buffered(JOBS_MAX);
         let mut needs: Vec<QueueNeed> = needs.try_collect().await?;
         needs.retain(|it| !it.intervals.is_empty());
         Ok(needs)

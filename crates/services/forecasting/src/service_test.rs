@@ -71,6 +71,7 @@ impl Regions for World {
 }
 
 struct Fixture {
+    clock: ManualClock,
     context: ServiceContext,
     world: Arc<World>,
     methods: MethodTable,
@@ -80,7 +81,7 @@ impl Fixture {
     fn start() -> Self {
         let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
         clock.advance_ms(NOW_MS - clock.now_ms());
-        env.clock = Arc::new(clock);
+        env.clock = Arc::new(clock.clone());
         let (mut context, _) = testing::context(env, config::Config::default());
         let routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
         context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
@@ -90,6 +91,7 @@ impl Fixture {
         crate::register(&context, &mut registry);
         Self {
             context,
+            clock,
             world,
             methods: registry.methods,
         }
@@ -235,6 +237,9 @@ async fn a_busy_morning_raises_the_rest_of_today_unless_a_site_is_missing() {
     let partial = fixture.day("").await;
     assert_eq!(partial.missing_sites, ["sha"]);
     assert_eq!(partial.reforecast_factor, None);
+    let link = fixture.context.links.forecasts.get().unwrap();
+    let refused = link.requirements(NOW_MS..NOW_MS + DAY_MS).await.err();
+    assert!(refused.unwrap().message.contains("(sha)"));
     fixture.world.0.lock().missing_sites.clear();
     let today = fixture.day("").await.intervals;
     assert_eq!(
@@ -253,6 +258,8 @@ async fn the_first_hour_gives_a_rough_forecast() {
     let fixture = Fixture::start();
     assert_eq!(fixture.day("").await.intervals, []);
     fixture.record(NOW_MS - SLOT_MS..NOW_MS + SLOT_MS, 4);
+    assert_eq!(fixture.day("").await.intervals, [], "the result is cached");
+    fixture.clock.advance_ms(crate::service::CACHE_MS);
     let day = fixture.day("2027-03-30").await;
     assert!(day.rough && day.accuracy.is_none());
     assert!(
@@ -319,5 +326,28 @@ async fn invalid_stale_and_unauthorized_requests_are_refused() {
     assert_eq!(
         fixture.call(&[], get("nowhere")).await,
         Err(ErrorReason::QueueNotFound)
+    );
+}
+
+#[tokio::test]
+async fn site_limited_supervisor_cannot_write() {
+    async fn refused<R: Rpc>(request: R) -> Option<ErrorReason> {
+        let fixture = Fixture::start();
+        let Dispatch::Local(handlers) = &fixture.methods.get(R::PATH).unwrap().dispatch else {
+            panic!("services run on the edge");
+        };
+        let mut call = testing::admin_call(&request);
+        call.principal.as_mut().unwrap().sites = vec!["sha".to_owned()];
+        let response = decode_response::<R::Response>(handlers.call(&call).await);
+        response.err().map(|it| it.reason())
+    }
+    let denied = Some(ErrorReason::PermissionDenied);
+    assert_eq!(
+        refused(v1::SetForecastSettingsRequest::default()).await,
+        denied
+    );
+    assert_eq!(
+        refused(v1::ImportForecastHistoryRequest::default()).await,
+        denied
     );
 }

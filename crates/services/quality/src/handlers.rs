@@ -309,6 +309,16 @@ async fn assign_training(
     if review.is_about(caller) {
         return Err(permission_denied("you cannot assign training to yourself"));
     }
+    // A review is also visible at its conversation's site, where the agent may not work.
+    let config = service.context.cluster.routing_config();
+    let profile = (config.as_deref()).and_then(|it| agent_profile(it, &review.agent));
+    let is_agents_site = |site: &String| profile.is_some_and(|it| it.site.as_str() == site);
+    if !caller.sites.is_empty() && !caller.sites.iter().any(is_agents_site) {
+        return Err(permission_denied(format!(
+            "{} is outside your sites",
+            review.agent
+        )));
+    }
     if review.score.is_none() {
         return Err(not_allowed("only a submitted review can lead to training"));
     }

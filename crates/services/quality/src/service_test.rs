@@ -112,8 +112,9 @@ struct Fixture {
 /// Returns the principal of a user. `ben+` is a supervisor who works as `ben`, and `sue@q` is
 /// limited to the queue `q`.
 fn user(name: &str) -> Principal {
-    let mut principal = STAFF.principal(&name[..name.find(['+', '@']).unwrap_or(name.len())]);
+    let mut principal = STAFF.principal(&name[..name.find(['+', '@', '/']).unwrap_or(name.len())]);
     principal.queues = Vec::from_iter(name.split_once('@').map(|it| it.1.to_owned()));
+    principal.sites = Vec::from_iter(name.split_once('/').map(|it| it.1.to_owned()));
     if name.ends_with('+') {
         principal.set_role(Role::Supervisor);
     }
@@ -452,6 +453,8 @@ async fn submitted_review_leads_to_training() {
     let early = it.refusal("sue", request.clone()).await;
     assert_eq!(early, ErrorReason::NotAllowed);
     it.submit(ID, No).await;
+    let foreign = it.refusal("sue/fra", request.clone()).await;
+    assert_eq!(foreign, ErrorReason::PermissionDenied);
     it.call("sue", request).await.unwrap();
     let training_id = it.review("ada", ID).await.training_id;
     assert_eq!(training_id, "review-c1-7 for ada");

@@ -6,9 +6,9 @@ use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use records::Record;
 use requests::methods::Handlers;
-use service_kit::{CONTROL_GROUP, Entity, Stored, Timer, Transaction};
+use service_kit::{CONTROL_GROUP, Entity, Order, Scan, Stored, Timer, Transaction};
 
-use crate::stored::{Estimates, RegionEstimate};
+use crate::stored::{Estimates, Profile, RegionEstimate};
 use crate::{Service, model, v1};
 
 pub(crate) const ESTIMATES_ID: &str = "all";
@@ -84,7 +84,7 @@ async fn estimate_now(
     (store.write(call, (CONTROL_GROUP, &request.request_id), rule)).await
 }
 
-/// The timer that repeats the estimate.
+/// The timer that repeats the estimate while a profile exists. Creating a profile restarts it.
 pub(crate) struct Refresh(pub(crate) Arc<Service>);
 
 #[async_trait::async_trait]
@@ -95,7 +95,15 @@ impl Timer for Refresh {
 
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
         let (service, due) = (&self.0, Stored::<Estimates>::decode(due)?);
-        let result = estimate(service, Some(&due.value)).await;
+        let scan = Scan::prefix(Profile::KIND, Order::Id, "");
+        let profiles = service.context.store.scan::<Profile>(group, scan).await?;
+        let result = match profiles.items.is_empty() {
+            true => Ok(Estimates {
+                due_wall_ms: 0,
+                ..due.value.clone()
+            }),
+            false => estimate(service, Some(&due.value)).await,
+        };
         let postponed = Estimates {
             due_wall_ms: service.now_ms() + RETRY_INTERVAL_MS,
             ..due.value.clone()

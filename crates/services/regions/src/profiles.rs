@@ -148,11 +148,10 @@ async fn set(
         let mut writes = Transaction::default();
         writes.create_or_update(read.as_ref(), &profile);
         let estimates = store.get::<Estimates>(CONTROL_GROUP, ESTIMATES_ID).await?;
-        if estimates.is_none() {
-            writes.create(&Estimates {
-                due_wall_ms: service.now_ms(),
-                ..Estimates::default()
-            });
+        if read.is_none() {
+            let mut due = estimates.clone().map(|it| it.value).unwrap_or_default();
+            due.due_wall_ms = service.now_ms();
+            writes.create_or_update(estimates.as_ref(), &due);
         }
         Ok((writes, v1::SetRegionProfileResponse {}))
     };

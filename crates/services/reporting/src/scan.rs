@@ -162,7 +162,12 @@ impl CellScan {
         self.each_fact(records, |series, slot, entry| {
             has_sample |= series.is_sample();
             self.write_key(&entry.names, &mut key);
-            groups.add(&key, slot, &Sums::of(&entry.fact));
+            let (mut sums, site) = (Sums::of(&entry.fact), entry.names.get(ReportGrouping::Site));
+            // The ready time of agents outside the limit is not counted, so their busy time is not.
+            if !self.sites.is_empty() && !self.sites.iter().any(|it| it == site) {
+                sums[Sum::BusyMs] = 0;
+            }
+            groups.add(&key, slot, &sums);
         })?;
         let is_grouped = self.group_by.iter().copied().all(describes_agents);
         let add_ready_time = |day: &StatusDay, mut period: Range<u64>, presence| {

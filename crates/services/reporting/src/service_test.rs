@@ -19,7 +19,7 @@ use service_kit::{
     Address, ChannelInfo, Channels, Entity as _, Event, Registry, Runner, ServiceContext,
 };
 
-use crate::stored::{CellRows, CellScan, FactBlock};
+use crate::stored::{CellRows, CellScan, FactBlock, Subscription};
 use crate::v1::{self, ReportGrouping as By, ReportInterval, ReportQuery, RunReportResponse};
 use crate::{DAY_MS, HOUR_MS, MINUTE_MS};
 
@@ -101,7 +101,7 @@ impl Fixture {
         crate::register(
             &context,
             &mut registry,
-            Arc::new(FixedStaff(&[])),
+            Arc::new(FixedStaff(&[("sue", Role::Supervisor)])),
             world.clone(),
         );
         Runner::start(&context, registry.workers, registry.timers);
@@ -556,4 +556,43 @@ async fn invalid_subscriptions_are_refused() {
     ] {
         assert_eq!(it.call(request).await, Err(ErrorReason::FieldInvalid));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn subscription_keeps_its_limits_and_stops_without_its_owner() {
+    let mut it = Fixture::with_history().await;
+    it.caller.sites = vec!["sha".to_owned()];
+    it.call(subscribe(|_| ())).await.unwrap();
+    it.caller = FixedStaff(&[("root", Role::Admin)]).principal("root");
+    it.call(subscribe(|_| ())).await.unwrap();
+    let (store, group) = (&it.context.store, service_kit::CONTROL_GROUP);
+    let read = async || {
+        store
+            .get::<Subscription>(group, "Daily")
+            .await
+            .unwrap()
+            .unwrap()
+            .value
+    };
+    let mut stored = read().await;
+    assert!(stored.owner == "sue" && stored.sites == ["sha"]);
+    stored.owner = "tom".to_owned();
+    let mut writes = service_kit::Transaction::default();
+    writes.put(&stored);
+    store.commit(group, writes).await.unwrap();
+    it.pass(18 * HOUR_MS).await;
+    assert!(read().await.last_error.contains("tom is disabled"));
+    assert!(it.world.sent.lock().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn occupancy_omits_the_work_of_agents_outside_the_limit() {
+    let mut it = Fixture::with_history().await;
+    it.caller.sites = vec!["iad".to_owned()];
+    assert_eq!(it.total("occupancy").await, Some(0.1));
+    let abroad = "queue=travel-en region=iad channel=web queued=true definition=4 \
+        outcome=answered agent=anna-becker agentSite=fra handleMs=400000";
+    it.complete("c1-90", HOUR_MS, abroad);
+    it.pass(0).await;
+    assert_eq!(it.total("occupancy").await, Some(0.1));
 }

@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use prost::Message as _;
-use proto_api::v1::{ErrorReason, Principal, Refusal};
+use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use records::Record;
-use requests::errors::{field_invalid, internal, not_found, permission_denied};
+use requests::errors::{field_invalid, internal, not_found, permission_denied, refusal};
 use requests::methods::Handlers;
 use requests::validate;
 use service_kit::{
@@ -155,6 +155,13 @@ impl Reporting {
     /// Sends the report that is due to every recipient, and returns the failure to act on.
     async fn send(&self, due: &Subscription) -> Result<(), Refusal> {
         let (settings, context) = (due.view()?, &self.context);
+        if !due.owner.is_empty() && self.staff.get(&due.owner)?.is_none() {
+            let message = format!(
+                "its owner {} is disabled or deleted; delete the subscription and create it again",
+                due.owner
+            );
+            return Err(refusal(ErrorReason::NotAllowed, message));
+        }
         let owner = Principal {
             sites: due.sites.clone(),
             queues: due.queues.clone(),
@@ -212,6 +219,16 @@ async fn set(
     let (caller, given) = (principal(call)?, request.subscription.as_ref());
     let settings = given.ok_or_else(|| field_invalid("subscription", "is required"))?;
     service.check(settings, caller)?;
+    let user = match caller.role() {
+        Role::Integration => None,
+        _ => service.staff.get(&caller.name)?,
+    };
+    let new = Subscription {
+        owner: user.map(|it| it.name).unwrap_or_default(),
+        sites: caller.sites.clone(),
+        queues: caller.queues.clone(),
+        ..Subscription::default()
+    };
     let rule = || async {
         let all = service.subscriptions().await?;
         let read = all.iter().find(|it| it.value.name == settings.name);
@@ -224,11 +241,14 @@ async fn set(
             let problem = format!("would exceed the limit of {SUBSCRIPTIONS_MAX}; delete another");
             return Err(field_invalid("subscription", problem));
         }
+        // An edit changes neither the owner nor the limits.
+        let kept = read.map_or(&new, |it| &it.value);
         let mut record = Subscription {
             name: settings.name.clone(),
             settings: settings.encode_to_vec().into(),
-            sites: caller.sites.clone(),
-            queues: caller.queues.clone(),
+            owner: kept.owner.clone(),
+            sites: kept.sites.clone(),
+            queues: kept.queues.clone(),
             ..Subscription::default()
         };
         // The email about the period that has just ended may still be ahead.

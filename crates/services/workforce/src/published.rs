@@ -9,7 +9,7 @@ use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, refusal};
 use requests::methods::Handlers;
-use service_kit::agent_plans::{AgentDuty, DutyPeriod};
+use service_kit::agent_plans::{AgentDuty, DutyPeriod, duty_id};
 use service_kit::{CONTROL_GROUP, Entity as _, Event, Stored, Transaction};
 use shift_planner::Rule;
 
@@ -40,10 +40,24 @@ fn is_enforced(setup: &Setup, agent: &str) -> bool {
     !setup.settings.advisory && !setup.contract(agent).is_some_and(|it| it.excluded)
 }
 
+/// Returns the range in which a row's shifts replace the agent's configured hours.
+///
+/// An additive row's range is empty. It lies just before the end of the week, so that the routing
+/// record expires with the week and does not take the ID of the next week's record.
+fn covered(setup: &Setup, row: &AgentWeek) -> Result<Range<u64>, Refusal> {
+    let zone = setup.zone(&setup.profile(&row.agent)?.site);
+    let week = Week::parse("week", &row.week)?.range(&zone);
+    let last_ms = week.end.saturating_sub(1);
+    Ok(if row.is_additive {
+        last_ms..last_ms
+    } else {
+        week
+    })
+}
+
 /// Writes the record that routing reads for a published week, or deletes it if it is not enforced.
 fn write_duty(setup: &Setup, row: &AgentWeek, writes: &mut Transaction) -> Result<(), Refusal> {
-    let zone = setup.zone(&setup.profile(&row.agent)?.site);
-    let range = Week::parse("week", &row.week)?.range(&zone);
+    let range = covered(setup, row)?;
     let period = |start_wall_ms, end_wall_ms| DutyPeriod {
         start_wall_ms,
         end_wall_ms,
@@ -108,7 +122,11 @@ fn publication(
             continue;
         };
         let mut row = read.value.clone();
-        row.published = row.draft.take();
+        if row.is_additive {
+            let start_ms = covered(&board.setup, &row)?.start;
+            writes.delete::<AgentDuty>(&duty_id(&row.agent, start_ms));
+        }
+        (row.published, row.is_additive) = (row.draft.take(), false);
         broken.extend(board.check(agent, row.published_shifts(), AgentWeek::planned_shifts));
         write_duty(&board.setup, &row, writes.update(read, &row))?;
         agents += 1;
@@ -166,6 +184,7 @@ fn apply(row: &mut AgentWeek, change: &ShiftChange, week: &Range<u64>) -> Result
         draft.push(added.clone());
     }
     shifts.sort_by_key(|it| it.start_wall_ms);
+    row.is_additive |= row.published.is_none();
     row.published = Some(ShiftList { shifts });
     row.set_draft(draft);
     Ok(())

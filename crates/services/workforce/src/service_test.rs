@@ -443,3 +443,27 @@ async fn full_week_of_600_agents_is_published_in_one_transaction() {
     assert_eq!(it.publish(false).await, Ok(600));
     assert_eq!(it.duties().len(), 600);
 }
+
+#[tokio::test(start_paused = true)]
+async fn limited_supervisor_reads_only_their_contracts_and_cannot_save() {
+    let mut it = Fixture::start("");
+    let read = async |it: &Fixture| {
+        let read = it.call(v1::GetScheduleSettingsRequest {}).await.unwrap();
+        v1::SetScheduleSettingsRequest {
+            settings: read.settings,
+            revision: read.revision,
+            ..Default::default()
+        }
+    };
+    let mut request = read(&it).await;
+    let contracts = &mut request.settings.as_mut().unwrap().contracts;
+    contracts.resize_with(1, Default::default);
+    contracts[0].agent = "ann".to_owned();
+    it.call(request).await.unwrap();
+    for (site, count) in [("fra", 1), ("sha", 0)] {
+        it.caller.sites = vec![site.to_owned()];
+        let request = read(&it).await;
+        assert_eq!(request.settings.as_ref().unwrap().contracts.len(), count);
+        assert_eq!(it.call(request).await, Err(ErrorReason::PermissionDenied));
+    }
+}

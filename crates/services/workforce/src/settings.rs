@@ -28,7 +28,7 @@ impl Entity for SettingsRecord {
 }
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Workforce>>) {
-    handlers.add::<v1::GetScheduleSettingsRequest>(|service, _, _| Box::pin(get(service)));
+    handlers.add::<v1::GetScheduleSettingsRequest>(|service, _, call| Box::pin(get(service, call)));
     handlers.add::<v1::SetScheduleSettingsRequest>(|service, request, call| {
         Box::pin(set(service, request, call))
     });
@@ -156,8 +156,17 @@ fn check(settings: &ScheduleSettings) -> Result<(), Refusal> {
     Ok(())
 }
 
-async fn get(service: &Workforce) -> Result<v1::GetScheduleSettingsResponse, Refusal> {
-    let (settings, revision) = service.settings().await?;
+/// Omits the contracts that are outside the caller's limits. Such a caller cannot save the settings.
+async fn get(
+    service: &Workforce,
+    call: &ForwardCall,
+) -> Result<v1::GetScheduleSettingsResponse, Refusal> {
+    let caller = service_kit::principal(call)?;
+    let (mut settings, revision) = service.settings().await?;
+    if !caller.sites.is_empty() || !caller.queues.is_empty() {
+        let setup = service.setup().await?;
+        (settings.contracts).retain(|it| setup.managed(caller, &it.agent).is_ok());
+    }
     let settings = Some(settings);
     Ok(v1::GetScheduleSettingsResponse { settings, revision })
 }

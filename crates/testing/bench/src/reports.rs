@@ -27,8 +27,8 @@ const DAYS: u32 = 90;
 const RUNS: usize = 5;
 /// The log entries between the openings of two conversations.
 const ENTRIES_EACH: u64 = 40;
-/// The number of events that are appended at once. It is well below the size of the feed.
-const BATCH: u64 = 10_000;
+/// The most events that may wait for the worker. The feed holds about 26,000 of this size.
+const BACKLOG_MAX: u64 = 20_000;
 
 /// The result of the report benchmark.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -113,8 +113,7 @@ pub async fn run(args: &BenchReportsArgs) -> anyhow::Result<ReportsReport> {
         let now_ms = clock.now_ms();
         memory.groups[1].append_event(completed(&random, number, now_ms), now_ms);
         // The feed is trimmed behind the worker.
-        let waiting = || cell.records().feed_range().count() as u64;
-        while number % BATCH == 0 && waiting() > 4 * BATCH {
+        while cell.records().feed_range().start() + BACKLOG_MAX < number {
             sleep(Duration::from_millis(10)).await;
         }
     }

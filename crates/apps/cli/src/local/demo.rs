@@ -39,7 +39,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use model::{FLOWS, ROSTER};
 
 pub use routing::routing_config;
-pub use seed::prepare;
+pub use seed::{prepare, store_workforce};
 
 /// The channel account of the widget on the demo page.
 const VISITOR_ACCOUNT: &str = "demo";

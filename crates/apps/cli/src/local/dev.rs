@@ -84,13 +84,17 @@ async fn run(
     let ready = tokio::select! {
         biased;
         () = signals.next() => None,
-        () = prepare(&args, &dev) => Some(Ok(())),
+        is_new_demo = prepare(&args, &dev) => Some(Ok(is_new_demo)),
         error = dev.failure() => Some(Err(CliError::new(error.to_string()))),
     };
     let result = match ready {
         None => Ok(Exit::Ok),
         Some(Err(failure)) => Err(failure),
-        Some(Ok(())) => {
+        Some(Ok(is_new_demo)) => {
+            let _seeding = is_new_demo.then(|| {
+                let seeding = demo::store_workforce(dev.api_addresses());
+                env.edge.spawn("demo-seed", seeding).abort_on_drop()
+            });
             let endpoints = DevAddresses::from_cluster(&dev);
             out!("{}", banner(&args, &endpoints, terminal));
             run_until_signal(&args, &dev, &env, &mut signals).await
@@ -112,16 +116,14 @@ fn backup_dir(args: &DevArgs) -> std::path::PathBuf {
 }
 
 /// Waits until the cluster runs, and stores the sample users and the demo's data. Failures are only
-/// reported, because the cluster is useful without that data.
-async fn prepare(args: &DevArgs, dev: &DevCluster) {
+/// reported, because the cluster is useful without that data. Returns true if the demo is new.
+async fn prepare(args: &DevArgs, dev: &DevCluster) -> bool {
     dev.all_cells_running().await;
     match create_sample_users(dev).await {
-        Err(error) => eprintln!("warning: cannot create the sample users and data: {error}"),
-        Ok(_) if args.no_demo => {}
-        Ok(admin) => {
-            for error in demo::prepare(&admin, &backup_dir(args)).await {
-                eprintln!("warning: {error:#}");
-            }
+        Ok(admin) => !args.no_demo && demo::prepare(&admin, &backup_dir(args)).await,
+        Err(error) => {
+            eprintln!("warning: cannot create the sample users and data: {error}");
+            false
         }
     }
 }

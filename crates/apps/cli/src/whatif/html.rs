@@ -148,7 +148,7 @@ fn chart(run: &RunSummary, (name, color): (&str, &str), measure: &Measure, max: 
             .unwrap_or_default()
     };
     let (first, last) = (time(run.timeline.first()), time(run.timeline.last()));
-    let (top, bottom, title) = ((measure.format)(max), (measure.format)(0), measure.title);
+    let (top, title) = ((measure.format)(max), measure.title);
     let (bars, right, label_x, label_y) = (
         bars.collect::<String>(),
         LEFT + WIDTH,
@@ -160,7 +160,7 @@ fn chart(run: &RunSummary, (name, color): (&str, &str), measure: &Measure, max: 
          <svg viewBox=\"0 -10 {right} 142\" role=\"img\" aria-label=\"{title}: {name}\">\
          <line x1=\"{LEFT}\" x2=\"{right}\"/><line x1=\"{LEFT}\" x2=\"{right}\" y1=\"{HEIGHT}\" y2=\"{HEIGHT}\"/>\
          <g fill=\"{color}\">{bars}</g><text x=\"{LEFT}\" y=\"{label_y}\">{first}</text><g text-anchor=\"end\">\
-         <text x=\"{label_x}\" y=\"4\">{top}</text><text x=\"{label_x}\" y=\"{HEIGHT}\">{bottom}</text>\
+         <text x=\"{label_x}\" y=\"4\">{top}</text><text x=\"{label_x}\" y=\"{HEIGHT}\">0</text>\
          <text x=\"{right}\" y=\"{label_y}\">{last}</text></g></svg></figure>"
     )
 }

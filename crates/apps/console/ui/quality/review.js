@@ -162,7 +162,7 @@ function Panes({ found, transcript, reload }) {
     <section class="side" tabindex="0" aria-label=${t("review")}>
       <p class="row">
         <b class="clip">${t("formVersion", { name: review.form?.name ?? "", version: review.form?.version ?? 0 })}</b>
-        ${review.trainingId && html`<a class="link end" href="/coaching">${t("trainingAssigned")}</a>`}
+        ${review.trainingId && html`<a class="link end" href="/coaching?tab=training">${t("trainingAssigned")}</a>`}
       </p>
       ${note && html`<div class="banner neutral">${icon("info")}<p>${note}</p></div>`}
       ${found.mayAcknowledge && html`<${Response} found=${found} reload=${reload} />`}

@@ -57,7 +57,7 @@ export function Outlook(view) {
         <p class="row"><span class="value toned ${tone}">${percent(level)}</span><span class="soft">${t("expectedServiceLevel")}</span></p>
         ${level !== undefined && html`<span class="meter goal ${tone}" style=${{ "--value": `${level * 100}%`, "--goal": `${target * 100}%` }} />
           <p class="muted sm">${t("target", { target: percent(target) })}${" "}
-            ${sum((it) => it.missing) > 0 && t("withoutGaps", { level: percent(mean("serviceLevelWithoutGaps")) })}</p>`}
+            ${percent(level) !== percent(mean("serviceLevelWithoutGaps")) && t("withoutGaps", { level: percent(mean("serviceLevelWithoutGaps")) })}</p>`}
       </div>
       ${intervals.length > 0 && html`<dl>${facts.map(([name, value]) => html`<div><dt>${name}</dt><dd>${value}</dd></div>`)}</dl>`}
     </div>

@@ -77,7 +77,7 @@ function heading({ week, zone, day: selected }, day) {
   return html`<th scope="col" class="day ${day === selected ? "on" : ""}">
     <button type="button" class="row tight" aria-pressed=${day === selected} onClick=${() => setQuery({ day: String(day) })}>
       ${dayName(week.week, day, { weekday: "short" })} ${dayName(week.week, day, { day: "numeric" })}
-      ${count > 0 && html`<span class="badge bad clip">${t("gapCount", { count })}</span>`}
+      ${count > 0 && html`<span class="badge bad" role="img" title=${t("gapCount", { count })} aria-label=${t("gapCount", { count })}>${count}</span>`}
     </button>
   </th>`;
 }

@@ -44,9 +44,7 @@ fn command(command: &Command) -> Stored {
             unreachable: tick.unreachable.iter().map(ToString::to_string).collect(),
         }),
         Command::MatchMore => Stored::MatchMore(pb::MatchMore {}),
-        Command::RaiseVersion(version) => {
-            Stored::RaiseVersion(pb::RaiseVersion { version: version.0 })
-        }
+        Command::RaiseVersion(to) => Stored::RaiseVersion(pb::RaiseVersion { version: to.0 }),
         Command::AssignBuckets(held) => Stored::OwnBuckets(owned_buckets(held)),
         Command::ActivateRoutingConfig(adopt) => {
             Stored::AdoptRoutingConfig(versioned_routing_config(adopt))

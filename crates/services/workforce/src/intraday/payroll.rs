@@ -24,7 +24,7 @@ use crate::{DAY_MS, HOUR_MS, Workforce};
 const DAYS_MAX: i32 = 31;
 const HEADER: &str = "agent,name,site,first_date,last_date,scheduled_regular_hours,\
     scheduled_overtime_hours,scheduled_night_hours,signed_in_regular_hours,\
-    signed_in_overtime_hours,signed_in_night_hours,unscheduled_hours";
+    signed_in_overtime_hours,signed_in_night_hours,unscheduled_hours,sample_data";
 
 pub(super) fn declare(handlers: &mut Handlers<Arc<Workforce>>) {
     handlers.add::<v1::ExportPayrollRequest>(|service, request, call| {
@@ -92,7 +92,11 @@ fn paid_hours(shifts: &[ScheduledShift], counted: &Periods, nights: &Periods) ->
     }
 }
 
-fn to_csv(period: PayPeriod, rows: &[v1::PayrollRow]) -> Result<String, csv::Error> {
+fn to_csv(
+    period: PayPeriod,
+    rows: &[v1::PayrollRow],
+    has_sample: bool,
+) -> Result<String, csv::Error> {
     let last = period
         .first
         .saturating_add(Span::new().days(period.days - 1));
@@ -111,7 +115,8 @@ fn to_csv(period: PayPeriod, rows: &[v1::PayrollRow]) -> Result<String, csv::Err
             });
         let figures = figures.chain([row.unscheduled_hours]);
         let figures = figures.map(|it| it.map_or_else(String::new, |it| format!("{it:.2}")));
-        writer.write_record(names.into_iter().chain(dates).chain(figures))?;
+        let fields = names.into_iter().chain(dates).chain(figures);
+        writer.write_record(fields.chain([has_sample.to_string()]))?;
     }
     writer.flush()?;
     Ok(String::from_utf8_lossy(writer.get_ref()).into_owned())
@@ -153,7 +158,8 @@ async fn export(
     });
     let rows = Vec::from_iter(rows);
     Ok(v1::ExportPayrollResponse {
-        csv: to_csv(period, &rows).map_err(|error| internal(error.to_string()))?,
+        csv: to_csv(period, &rows, history.has_sample)
+            .map_err(|error| internal(error.to_string()))?,
         rows,
         missing_sites: history.missing_sites,
         sample: history.has_sample,

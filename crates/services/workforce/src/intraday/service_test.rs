@@ -471,6 +471,15 @@ async fn only_reserve_agents_are_called_in() {
     );
     let id = fixture.create("sue", call_in("rex")).await.unwrap();
     assert_eq!(fixture.day("rex", 0).await, [(Activity::Overtime, 0..2)]);
+    let duties = fixture.service.context.store.local_control();
+    for duty in duties.all::<AgentDuty>().unwrap() {
+        let (duty, last_ms) = (duty.value, at(7, 0) - 1);
+        assert_eq!(
+            duty.start_wall_ms, duty.end_wall_ms,
+            "configured hours stay"
+        );
+        assert!(duty.shifts.len() == 1 && [at(0, 0) - 1, last_ms].contains(&duty.end_wall_ms));
+    }
     assert_eq!(fixture.list("rex").await.awaiting, 1);
     assert_eq!(
         fixture.answer("rex", &id, Action::Accept).await,
@@ -595,8 +604,8 @@ async fn payroll_splits_a_night_shift_at_midnight_and_escapes_formulas() {
         .unwrap()
         .csv;
     let expected = [
-        "ann,'=Ann;'+1,fra,2027-01-18,2027-01-21,21.00,2.00,0.00,6.60,1.00,0.00,0.00",
-        "ben,Ben,fra,2027-01-18,2027-01-21,16.00,0.00,2.00,0.00,0.00,0.00,0.00",
+        "ann,'=Ann;'+1,fra,2027-01-18,2027-01-21,21.00,2.00,0.00,6.60,1.00,0.00,0.00,false",
+        "ben,Ben,fra,2027-01-18,2027-01-21,16.00,0.00,2.00,0.00,0.00,0.00,0.00,false",
     ];
     assert_eq!(Vec::from_iter(csv.lines().skip(1)), expected);
     let friday = fixture.payroll("2027-01-22", "2027-01-22").await.unwrap();
@@ -613,7 +622,9 @@ async fn a_missing_site_gives_unknown_figures_instead_of_zeros() {
         .unwrap();
     assert_eq!((live.agents[0].today, live.agents[0].status), (None, 0));
     let payroll = fixture.payroll("2027-01-18", "2027-01-18").await.unwrap();
-    assert!(payroll.csv.ends_with("7.00,0.00,0.00,,,,\n") && payroll.missing_sites == ["fra"]);
+    assert!(
+        payroll.csv.ends_with("7.00,0.00,0.00,,,,,false\n") && payroll.missing_sites == ["fra"]
+    );
 }
 
 #[tokio::test]

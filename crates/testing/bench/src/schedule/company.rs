@@ -1,7 +1,7 @@
 //! The company of the schedule benchmark: three sites, each with customers in its own language.
 //!
-//! Every site also has English-speaking customers, who write around the clock and whom any site may
-//! serve. The local-language queues are open from 08:00 to 22:00.
+//! Every site also has English-speaking customers, who write around the clock and can be served by
+//! any site. The local-language queues are open from 08:00 to 22:00.
 
 use erlang::StaffingModel;
 use jiff::civil::{Date, date};
@@ -56,7 +56,7 @@ pub struct Week {
 
 /// Returns the week of the given sites, whose customers are served by those sites alone.
 ///
-/// The company has `agents` agents in all, of whom a quarter work part-time.
+/// The company has `agents` agents in all. A quarter of them work part-time.
 pub fn week(agents: usize, sites: &[usize]) -> anyhow::Result<Week> {
     let zones = SITES.iter().map(|site| TimeZone::get(site.1));
     let zones = zones.collect::<Result<Vec<_>, _>>()?;

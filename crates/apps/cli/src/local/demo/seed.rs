@@ -114,16 +114,20 @@ const TEAM_MESSAGES: [(&str, &str, &str); 5] = [
     ("noah", "team:concierge", "Will do, thanks!"),
 ];
 
-/// Makes a cluster ready for the demo page, and returns what failed. `admin` must have the admin
-/// token, and the sample users must exist.
-pub async fn prepare(admin: &Client, backup_dir: &Path) -> Vec<anyhow::Error> {
+/// Makes a cluster ready for the demo page, and returns true if it had no sample data yet. Failures
+/// are only reported. `admin` must have the admin token, and the sample users must exist.
+pub async fn prepare(admin: &Client, backup_dir: &Path) -> bool {
     if let Err(error) = routing::ensure_applied(admin).await {
-        return vec![error.context("cannot set up the demo page's chat")];
+        warn(error.context("cannot set up the demo page's chat"));
+        return false;
     }
     match enable_widget(admin).await {
         Ok(true) => {}
-        Ok(false) => return Vec::new(),
-        Err(error) => return vec![error.context("cannot enable the demo page's widget")],
+        Ok(false) => return false,
+        Err(error) => {
+            warn(error.context("cannot enable the demo page's widget"));
+            return false;
+        }
     }
     let (replies, tags, messages, mut failures) = join4(
         store_canned_replies(admin),
@@ -152,27 +156,39 @@ pub async fn prepare(admin: &Client, backup_dir: &Path) -> Vec<anyhow::Error> {
             .context("cannot start the sample backup"),
     ];
     failures.extend(results.into_iter().filter_map(Result::err));
-    let reviews = super::seed_quality::store(admin).await;
-    failures.extend(reviews.context("cannot store the sample reviews").err());
-    failures.extend(store_workforce(admin).await.err());
-    failures
+    failures.into_iter().for_each(warn);
+    true
 }
 
-/// Stores the sample history, and then everything that is planned from it.
-async fn store_workforce(admin: &Client) -> anyhow::Result<()> {
-    let stored = super::seed_reporting::store(admin).await;
-    stored.context("cannot store the sample history")?;
-    let stored = super::seed_regions::store(admin).await;
-    stored.context("cannot store the sample regions")?;
-    let stored = super::seed_forecasting::store(admin).await;
-    stored.context("cannot store the sample forecast settings")?;
-    let stored = super::seed_coaching::store(admin).await;
-    stored.context("cannot store the sample training")?;
-    let stored = super::seed_workforce::store(admin).await;
-    stored.context("cannot store the sample schedules")?;
-    let stored = super::seed_intraday::store(admin).await;
-    stored.context("cannot store the sample requests for time off")?;
-    Ok(())
+fn warn(error: anyhow::Error) {
+    eprintln!("warning: {error:#}");
+}
+
+/// Stores the sample history, and then everything that is planned from it. This takes many seconds
+/// in a debug build, so it runs while the demo already serves.
+pub async fn store_workforce(addresses: Vec<String>) {
+    let options = client::Options {
+        call_budget: super::CALL_BUDGET,
+        attempt_timeout: std::time::Duration::from_secs(10),
+        ..client::Options::default()
+    };
+    let admin = Client::connect(addresses, options).and_then(|it| it.with_token(auth::DEV_TOKEN));
+    let admin = &match admin {
+        Ok(admin) => admin,
+        Err(error) => return warn(error.into()),
+    };
+    let report = |what: &str, stored: anyhow::Result<()>| {
+        if let Err(error) = stored {
+            warn(error.context(format!("cannot store the sample {what}")));
+        }
+    };
+    report("reviews", super::seed_quality::store(admin).await);
+    report("history", super::seed_reporting::store(admin).await);
+    report("regions", super::seed_regions::store(admin).await);
+    report("forecasts", super::seed_forecasting::store(admin).await);
+    report("training", super::seed_coaching::store(admin).await);
+    report("schedules", super::seed_workforce::store(admin).await);
+    report("shift requests", super::seed_intraday::store(admin).await);
 }
 
 /// Schedules hourly backups to `dir`, and starts the first one.

@@ -16,8 +16,8 @@ const TIME_OFF: [(&str, u64, u64, &str); 3] = [
     ("grace-miller", 20, 5, "Sample: a family vacation"),
     ("mia", 30, 2, "Sample: my sister's wedding"),
 ];
-/// The agent who would like to swap a shift.
-const SWAPPING: &str = "jonas-weber";
+/// The agents who would like to swap a shift.
+const SWAPPING: [&str; 4] = ["liam-foster", "sun-li", "james-carter", "jonas-weber"];
 
 /// Stores the sample data. The sample schedules must be published.
 pub async fn store(admin: &Client) -> anyhow::Result<()> {
@@ -33,11 +33,21 @@ pub async fn store(admin: &Client) -> anyhow::Result<()> {
         };
         admin.call(request).await?;
     }
-    offer_overtime(admin, midnight + DAY_MS + 16 * HOUR_MS).await?;
-    request_swap(admin, midnight + 2 * DAY_MS).await
+    for hours in (30..120).step_by(5) {
+        if offer_overtime(admin, midnight + hours * HOUR_MS).await? {
+            break;
+        }
+    }
+    for agent in SWAPPING {
+        if request_swap(admin, agent, midnight + 2 * DAY_MS).await? {
+            break;
+        }
+    }
+    Ok(())
 }
 
-async fn offer_overtime(admin: &Client, start_wall_ms: u64) -> anyhow::Result<()> {
+/// Offers two hours of overtime. Returns false if the rules allow no agent to take them.
+async fn offer_overtime(admin: &Client, start_wall_ms: u64) -> anyhow::Result<bool> {
     let end_wall_ms = start_wall_ms + 2 * HOUR_MS;
     let request = ListCoverCandidatesRequest {
         start_wall_ms,
@@ -56,16 +66,18 @@ async fn offer_overtime(admin: &Client, start_wall_ms: u64) -> anyhow::Result<()
         note: "Sample: a rail strike is announced".to_owned(),
         ..Default::default()
     };
-    if !request.recipients.is_empty() {
-        admin.call(request).await?;
+    if request.recipients.is_empty() {
+        return Ok(false);
     }
-    Ok(())
+    admin.call(request).await?;
+    Ok(true)
 }
 
-/// Requests the first swap of two shifts on one day that the working-time rules allow, if any.
-async fn request_swap(admin: &Client, from_wall_ms: u64) -> anyhow::Result<()> {
+/// Requests the first swap of two shifts on one day that the working-time rules allow.
+/// Returns false if there is none.
+async fn request_swap(admin: &Client, agent: &str, from_wall_ms: u64) -> anyhow::Result<bool> {
     let request = GetAgentScheduleRequest {
-        agent: SWAPPING.to_owned(),
+        agent: agent.to_owned(),
         from_wall_ms,
         to_wall_ms: from_wall_ms + 5 * DAY_MS,
         include_colleagues: true,
@@ -78,7 +90,7 @@ async fn request_swap(admin: &Client, from_wall_ms: u64) -> anyhow::Result<()> {
             let is_near = (1..8 * HOUR_MS).contains(&start_ms.abs_diff(own.start_wall_ms));
             is_near.then(|| CreateShiftRequestRequest {
                 kind: Kind::Swap.into(),
-                agent: SWAPPING.to_owned(),
+                agent: agent.to_owned(),
                 recipients: vec![colleague],
                 start_wall_ms: own.start_wall_ms,
                 return_start_wall_ms: start_ms,
@@ -89,8 +101,8 @@ async fn request_swap(admin: &Client, from_wall_ms: u64) -> anyhow::Result<()> {
     });
     for swap in Vec::from_iter(swaps.take(10)) {
         if admin.call(swap).await.is_ok() {
-            break;
+            return Ok(true);
         }
     }
-    Ok(())
+    Ok(false)
 }

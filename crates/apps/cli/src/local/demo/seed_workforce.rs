@@ -28,6 +28,7 @@ pub async fn store(admin: &Client) -> anyhow::Result<()> {
         [0, 1, 2].map(|n| monday.saturating_add(Span::new().weeks(n)).to_string());
     try_join_all(CONCIERGES.map(|it| set_shifts(admin, &this, it))).await?;
     copy(admin, &next).await?;
+    copy(admin, &after).await?;
     for week in [&this, &next] {
         let request = v1::PublishScheduleRequest {
             week: week.clone(),
@@ -37,7 +38,7 @@ pub async fn store(admin: &Client) -> anyhow::Result<()> {
         };
         admin.call(request).await?;
     }
-    copy(admin, &after).await
+    generate(admin, &after).await.map(drop)
 }
 
 async fn configure(admin: &Client) -> anyhow::Result<()> {

@@ -8,7 +8,7 @@ use crate::recording::BackupRecorder;
 #[test]
 fn customer_who_misses_the_last_agent_waits_only_until_the_recording_ends() {
     // An agent of another cell is ready for 500 ms for each customer. That is enough on a fast
-    // network, where nobody waits or abandons, but not at the replay's latency.
+    // network, where no customer waits or abandons, but not at the replay's latency.
     let mut setup = overloaded_queue(|_, _| {});
     let workload = &mut setup.workload;
     workload.agents[0].cell = 1;
