@@ -64,7 +64,7 @@ test("from a forecast to an agent's shifts", async ({ page: sue, cluster, team, 
     await sue.getByLabel("Hours between shifts").fill("8");
     await expectAccessible(sue, "schedule-rules");
     await button(sue, "Save").click();
-    await expect(sue.getByText("Saved")).toBeVisible();
+    await expect(sue.getByText("Saved.")).toBeVisible();
     await sue.goBack();
     await expect(roster.getByRole("button", { name: "Ada Lovelace, Tuesday" })).not.toHaveClass(/broken/);
   });

@@ -234,7 +234,7 @@ async fn estimate_is_refreshed_hourly_and_survives_a_missing_site() {
     it.pass(REFRESH_INTERVAL_MS).await;
     assert_eq!(it.target_s(), Some(21.0), "no profile exists");
     it.world.waits.lock().rows = vec![waits("sha", 30, 12_000)];
-    it.create("fra", false).await.unwrap();
+    it.create("sha", false).await.unwrap();
     it.world.waits.lock().rows = vec![waits("sha", 30, 24_000)];
     it.pass(REFRESH_INTERVAL_MS).await;
     assert_eq!(it.target_s(), Some(41.0));
