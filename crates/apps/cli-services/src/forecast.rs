@@ -155,14 +155,16 @@ async fn show(target: ForecastTarget, from: Option<String>, days: u32) -> Result
     let found = conn.client.call(request).await?;
     if !found.missing_sites.is_empty() {
         let sites = found.missing_sites.join(", ");
-        eprintln!("warning: the history omits the sites that did not respond: {sites}");
+        eprintln!(
+            "warning: this forecast is unreliable, because these sites did not respond: {sites}"
+        );
     }
     if found.has_sample {
         eprintln!("note: this forecast rests on sample data");
     }
     if found.intervals.is_empty() {
         eprintln!("the queue has no history yet; see antiphon forecast import --help");
-    } else if found.rough {
+    } else if found.rough && found.missing_sites.is_empty() {
         eprintln!("warning: this is a rough forecast, because there is little recent history");
     }
     match conn.output {

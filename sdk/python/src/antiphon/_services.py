@@ -202,6 +202,18 @@ class DeliveryService(Service[C]):
     find_moved_conversation = Unary("FindMovedConversation", api.FindMovedConversationRequest, api.FindMovedConversationResponse)
     redeem_resume_link = Unary("RedeemResumeLink", api.RedeemResumeLinkRequest, api.RedeemResumeLinkResponse)
 
+class CoachingService(Service[C]):
+    _name = "antiphon.coaching.v1.CoachingService"
+    get_scorecards = Unary("GetScorecards", api.GetScorecardsRequest, api.GetScorecardsResponse, repeatable=True)
+    get_coaching_settings = Unary("GetCoachingSettings", api.GetCoachingSettingsRequest, api.GetCoachingSettingsResponse, repeatable=True)
+    set_coaching_settings = Unary("SetCoachingSettings", api.SetCoachingSettingsRequest, api.SetCoachingSettingsResponse)
+    list_training = Unary("ListTraining", api.ListTrainingRequest, api.ListTrainingResponse, repeatable=True)
+    assign_training = Unary("AssignTraining", api.AssignTrainingRequest, api.AssignTrainingResponse)
+    complete_training = Unary("CompleteTraining", api.CompleteTrainingRequest, api.CompleteTrainingResponse)
+    cancel_training = Unary("CancelTraining", api.CancelTrainingRequest, api.CancelTrainingResponse)
+    list_development_plans = Unary("ListDevelopmentPlans", api.ListDevelopmentPlansRequest, api.ListDevelopmentPlansResponse, repeatable=True)
+    update_development_plan = Unary("UpdateDevelopmentPlan", api.UpdateDevelopmentPlanRequest, api.UpdateDevelopmentPlanResponse)
+
 class ConfigEditorService(Service[C]):
     _name = "antiphon.console.v1.ConfigEditorService"
     edit_routing_config = Unary("EditRoutingConfig", api.EditRoutingConfigRequest, api.EditRoutingConfigResponse, repeatable=True)
@@ -248,6 +260,13 @@ class DeskService(Service[C]):
     end_consultation = Unary("EndConsultation", api.EndConsultationRequest, api.EndConsultationResponse)
     list_inbox = Unary("ListInbox", api.ListInboxRequest, api.ListInboxResponse, repeatable=True)
     mark_mention_read = Unary("MarkMentionRead", api.MarkMentionReadRequest, api.MarkMentionReadResponse)
+
+class ForecastService(Service[C]):
+    _name = "antiphon.forecasting.v1.ForecastService"
+    get_forecast = Unary("GetForecast", api.GetForecastRequest, api.GetForecastResponse, repeatable=True)
+    get_forecast_settings = Unary("GetForecastSettings", api.GetForecastSettingsRequest, api.GetForecastSettingsResponse, repeatable=True)
+    set_forecast_settings = Unary("SetForecastSettings", api.SetForecastSettingsRequest, api.SetForecastSettingsResponse)
+    import_forecast_history = Unary("ImportForecastHistory", api.ImportForecastHistoryRequest, api.ImportForecastHistoryResponse)
 
 class HotlineService(Service[C]):
     _name = "antiphon.hotline.v1.HotlineService"
@@ -296,6 +315,40 @@ class KnowledgeService(Service[C]):
     upload_article_image = Unary("UploadArticleImage", api.UploadArticleImageRequest, api.UploadArticleImageResponse)
     get_article_image = Unary("GetArticleImage", api.GetArticleImageRequest, api.GetArticleImageResponse, repeatable=True)
     list_failed_searches = Unary("ListFailedSearches", api.ListFailedSearchesRequest, api.ListFailedSearchesResponse, repeatable=True)
+
+class QualityService(Service[C]):
+    _name = "antiphon.quality.v1.QualityService"
+    create_review = Unary("CreateReview", api.CreateReviewRequest, api.CreateReviewResponse)
+    list_reviews = Unary("ListReviews", api.ListReviewsRequest, api.ListReviewsResponse, repeatable=True)
+    get_review = Unary("GetReview", api.GetReviewRequest, api.GetReviewResponse, repeatable=True)
+    get_review_transcript = Unary("GetReviewTranscript", api.GetReviewTranscriptRequest, api.GetReviewTranscriptResponse, repeatable=True)
+    score_review = Unary("ScoreReview", api.ScoreReviewRequest, api.ScoreReviewResponse)
+    respond_to_review = Unary("RespondToReview", api.RespondToReviewRequest, api.RespondToReviewResponse)
+    close_review = Unary("CloseReview", api.CloseReviewRequest, api.CloseReviewResponse)
+    assign_review_training = Unary("AssignReviewTraining", api.AssignReviewTrainingRequest, api.AssignReviewTrainingResponse)
+    get_quality_settings = Unary("GetQualitySettings", api.GetQualitySettingsRequest, api.GetQualitySettingsResponse, repeatable=True)
+    set_quality_settings = Unary("SetQualitySettings", api.SetQualitySettingsRequest, api.SetQualitySettingsResponse)
+
+class RegionService(Service[C]):
+    _name = "antiphon.regions.v1.RegionService"
+    list_regions = Unary("ListRegions", api.ListRegionsRequest, api.ListRegionsResponse, repeatable=True)
+    set_region_profile = Unary("SetRegionProfile", api.SetRegionProfileRequest, api.SetRegionProfileResponse)
+    delete_region_profile = Unary("DeleteRegionProfile", api.DeleteRegionProfileRequest, api.DeleteRegionProfileResponse)
+    estimate_patience = Unary("EstimatePatience", api.EstimatePatienceRequest, api.EstimatePatienceResponse)
+    get_region_card = Unary("GetRegionCard", api.GetRegionCardRequest, api.GetRegionCardResponse, repeatable=True)
+
+class ReportService(Service[C]):
+    _name = "antiphon.reporting.v1.ReportService"
+    list_report_measures = Unary("ListReportMeasures", api.ListReportMeasuresRequest, api.ListReportMeasuresResponse, repeatable=True)
+    run_report = Unary("RunReport", api.RunReportRequest, api.RunReportResponse, repeatable=True)
+    export_report = Unary("ExportReport", api.ExportReportRequest, api.ExportReportResponse, repeatable=True)
+    list_rising_topics = Unary("ListRisingTopics", api.ListRisingTopicsRequest, api.ListRisingTopicsResponse, repeatable=True)
+    drill_down_report = Unary("DrillDownReport", api.DrillDownReportRequest, api.DrillDownReportResponse, repeatable=True)
+    list_report_subscriptions = Unary("ListReportSubscriptions", api.ListReportSubscriptionsRequest, api.ListReportSubscriptionsResponse, repeatable=True)
+    set_report_subscription = Unary("SetReportSubscription", api.SetReportSubscriptionRequest, api.SetReportSubscriptionResponse)
+    delete_report_subscription = Unary("DeleteReportSubscription", api.DeleteReportSubscriptionRequest, api.DeleteReportSubscriptionResponse)
+    create_sample_history = Unary("CreateSampleHistory", api.CreateSampleHistoryRequest, api.CreateSampleHistoryResponse)
+    delete_sample_history = Unary("DeleteSampleHistory", api.DeleteSampleHistoryRequest, api.DeleteSampleHistoryResponse)
 
 class SearchService(Service[C]):
     _name = "antiphon.search.v1.SearchService"
@@ -379,6 +432,27 @@ class WidgetService(Service[C]):
     set_visitor_details = Unary("SetVisitorDetails", api.SetVisitorDetailsRequest, api.SetVisitorDetailsResponse)
     get_visitor_details = Unary("GetVisitorDetails", api.GetVisitorDetailsRequest, api.GetVisitorDetailsResponse, repeatable=True)
 
+class IntradayService(Service[C]):
+    _name = "antiphon.workforce.v1.IntradayService"
+    get_agent_schedule = Unary("GetAgentSchedule", api.GetAgentScheduleRequest, api.GetAgentScheduleResponse, repeatable=True)
+    set_calendar_feed = Unary("SetCalendarFeed", api.SetCalendarFeedRequest, api.SetCalendarFeedResponse)
+    create_shift_request = Unary("CreateShiftRequest", api.CreateShiftRequestRequest, api.CreateShiftRequestResponse)
+    answer_shift_request = Unary("AnswerShiftRequest", api.AnswerShiftRequestRequest, api.AnswerShiftRequestResponse)
+    list_shift_requests = Unary("ListShiftRequests", api.ListShiftRequestsRequest, api.ListShiftRequestsResponse, repeatable=True)
+    list_cover_candidates = Unary("ListCoverCandidates", api.ListCoverCandidatesRequest, api.ListCoverCandidatesResponse, repeatable=True)
+    get_adherence = Unary("GetAdherence", api.GetAdherenceRequest, api.GetAdherenceResponse, repeatable=True)
+    export_payroll = Unary("ExportPayroll", api.ExportPayrollRequest, api.ExportPayrollResponse)
+
+class ScheduleService(Service[C]):
+    _name = "antiphon.workforce.v1.ScheduleService"
+    get_schedule = Unary("GetSchedule", api.GetScheduleRequest, api.GetScheduleResponse, repeatable=True)
+    generate_schedule = Unary("GenerateSchedule", api.GenerateScheduleRequest, api.GenerateScheduleResponse)
+    set_shift = Unary("SetShift", api.SetShiftRequest, api.SetShiftResponse)
+    copy_schedule = Unary("CopySchedule", api.CopyScheduleRequest, api.CopyScheduleResponse)
+    publish_schedule = Unary("PublishSchedule", api.PublishScheduleRequest, api.PublishScheduleResponse)
+    get_schedule_settings = Unary("GetScheduleSettings", api.GetScheduleSettingsRequest, api.GetScheduleSettingsResponse, repeatable=True)
+    set_schedule_settings = Unary("SetScheduleSettings", api.SetScheduleSettingsRequest, api.SetScheduleSettingsResponse)
+
 class Services(Generic[C]):
     def __init__(self, caller: C) -> None:
         self.agent: AgentService[C] = AgentService(caller)
@@ -397,14 +471,19 @@ class Services(Generic[C]):
         self.callback: CallbackService[C] = CallbackService(caller)
         self.channel: ChannelService[C] = ChannelService(caller)
         self.delivery: DeliveryService[C] = DeliveryService(caller)
+        self.coaching: CoachingService[C] = CoachingService(caller)
         self.config_editor: ConfigEditorService[C] = ConfigEditorService(caller)
         self.console: ConsoleService[C] = ConsoleService(caller)
         self.customer: CustomerService[C] = CustomerService(caller)
         self.desk: DeskService[C] = DeskService(caller)
+        self.forecast: ForecastService[C] = ForecastService(caller)
         self.hotline: HotlineService[C] = HotlineService(caller)
         self.incident: IncidentService[C] = IncidentService(caller)
         self.key: KeyService[C] = KeyService(caller)
         self.knowledge: KnowledgeService[C] = KnowledgeService(caller)
+        self.quality: QualityService[C] = QualityService(caller)
+        self.region: RegionService[C] = RegionService(caller)
+        self.report: ReportService[C] = ReportService(caller)
         self.search: SearchService[C] = SearchService(caller)
         self.simulator: SimulatorService[C] = SimulatorService(caller)
         self.survey: SurveyService[C] = SurveyService(caller)
@@ -414,3 +493,5 @@ class Services(Generic[C]):
         self.event: EventService[C] = EventService(caller)
         self.webhook: WebhookService[C] = WebhookService(caller)
         self.widget: WidgetService[C] = WidgetService(caller)
+        self.intraday: IntradayService[C] = IntradayService(caller)
+        self.schedule: ScheduleService[C] = ScheduleService(caller)

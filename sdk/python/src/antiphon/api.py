@@ -82,6 +82,8 @@ RouteChangeCause = Literal["ROUTE_CHANGE_CAUSE_UNSPECIFIED", "ROUTE_CHANGE_CAUSE
     "ROUTE_CHANGE_CAUSE_FAILBACK", "ROUTE_CHANGE_CAUSE_STAFF", "ROUTE_CHANGE_CAUSE_CUSTOMER"]
 DeliveryState = Literal["DELIVERY_STATE_UNSPECIFIED", "DELIVERY_STATE_DELIVERED",
     "DELIVERY_STATE_READ", "DELIVERY_STATE_FAILED", "DELIVERY_STATE_SKIPPED"]
+TrainingState = Literal["TRAINING_STATE_UNSPECIFIED", "TRAINING_STATE_OPEN",
+    "TRAINING_STATE_AWAITING_CONFIRMATION", "TRAINING_STATE_COMPLETED", "TRAINING_STATE_CANCELED"]
 InboxKind = Literal["INBOX_KIND_UNSPECIFIED", "INBOX_KIND_MENTION", "INBOX_KIND_CONSULTATION"]
 IncidentKind = Literal["INCIDENT_KIND_UNSPECIFIED", "INCIDENT_KIND_TECHNICAL_FAULT",
     "INCIDENT_KIND_COMPLAINT_WAVE", "INCIDENT_KIND_PR_CRISIS", "INCIDENT_KIND_NATURAL_DISASTER",
@@ -102,6 +104,23 @@ MarkupKind = Literal["MARKUP_KIND_UNSPECIFIED", "MARKUP_KIND_TEXT", "MARKUP_KIND
     "MARKUP_KIND_EMPHASIS", "MARKUP_KIND_STRONG", "MARKUP_KIND_LINK", "MARKUP_KIND_IMAGE",
     "MARKUP_KIND_LINE_BREAK", "MARKUP_KIND_RULE", "MARKUP_KIND_TABLE", "MARKUP_KIND_TABLE_ROW",
     "MARKUP_KIND_TABLE_HEADER", "MARKUP_KIND_TABLE_CELL"]
+ReviewAnswer = Literal["REVIEW_ANSWER_UNSPECIFIED", "REVIEW_ANSWER_YES", "REVIEW_ANSWER_PARTLY",
+    "REVIEW_ANSWER_NO", "REVIEW_ANSWER_NOT_APPLICABLE"]
+ReviewState = Literal["REVIEW_STATE_UNSPECIFIED", "REVIEW_STATE_PENDING", "REVIEW_STATE_SUBMITTED",
+    "REVIEW_STATE_ACKNOWLEDGED", "REVIEW_STATE_APPEALED", "REVIEW_STATE_DECIDED",
+    "REVIEW_STATE_CLOSED"]
+ReviewReason = Literal["REVIEW_REASON_UNSPECIFIED", "REVIEW_REASON_MANUAL", "REVIEW_REASON_RANDOM",
+    "REVIEW_REASON_LOW_CSAT", "REVIEW_REASON_LONG_WAIT", "REVIEW_REASON_NEW_AGENT",
+    "REVIEW_REASON_CALIBRATION"]
+ReportGrouping = Literal["REPORT_GROUPING_UNSPECIFIED", "REPORT_GROUPING_QUEUE",
+    "REPORT_GROUPING_SITE", "REPORT_GROUPING_AGENT", "REPORT_GROUPING_TEAM",
+    "REPORT_GROUPING_CHANNEL", "REPORT_GROUPING_TOPIC", "REPORT_GROUPING_DISPOSITION",
+    "REPORT_GROUPING_REGION"]
+ReportInterval = Literal["REPORT_INTERVAL_UNSPECIFIED", "REPORT_INTERVAL_QUARTER_HOUR",
+    "REPORT_INTERVAL_HOUR", "REPORT_INTERVAL_DAY", "REPORT_INTERVAL_WEEK", "REPORT_INTERVAL_MONTH",
+    "REPORT_INTERVAL_HOUR_OF_WEEK"]
+ReportUnit = Literal["REPORT_UNIT_UNSPECIFIED", "REPORT_UNIT_COUNT", "REPORT_UNIT_SECONDS",
+    "REPORT_UNIT_RATIO"]
 FieldKind = Literal["FIELD_KIND_UNSPECIFIED", "FIELD_KIND_TEXT", "FIELD_KIND_NUMBER",
     "FIELD_KIND_DATE", "FIELD_KIND_CHOICE"]
 RuleTrigger = Literal["RULE_TRIGGER_UNSPECIFIED", "RULE_TRIGGER_MATCHED",
@@ -143,6 +162,26 @@ AlertKind = Literal["ALERT_KIND_UNSPECIFIED", "ALERT_KIND_SITE_DOWN", "ALERT_KIN
     "ALERT_KIND_CSAT"]
 Availability = Literal["AVAILABILITY_UNSPECIFIED", "AVAILABILITY_ONLINE", "AVAILABILITY_AWAY",
     "AVAILABILITY_CLOSED"]
+ShiftRequestKind = Literal["SHIFT_REQUEST_KIND_UNSPECIFIED", "SHIFT_REQUEST_KIND_TIME_OFF",
+    "SHIFT_REQUEST_KIND_SWAP", "SHIFT_REQUEST_KIND_OVERTIME", "SHIFT_REQUEST_KIND_CALL_IN"]
+ShiftRequestState = Literal["SHIFT_REQUEST_STATE_UNSPECIFIED", "SHIFT_REQUEST_STATE_OFFERED",
+    "SHIFT_REQUEST_STATE_PENDING", "SHIFT_REQUEST_STATE_APPLIED", "SHIFT_REQUEST_STATE_DECLINED",
+    "SHIFT_REQUEST_STATE_CANCELED", "SHIFT_REQUEST_STATE_EXPIRED"]
+ShiftRequestAction = Literal["SHIFT_REQUEST_ACTION_UNSPECIFIED", "SHIFT_REQUEST_ACTION_ACCEPT",
+    "SHIFT_REQUEST_ACTION_DECLINE", "SHIFT_REQUEST_ACTION_APPROVE", "SHIFT_REQUEST_ACTION_REJECT",
+    "SHIFT_REQUEST_ACTION_CANCEL"]
+ScheduledActivity = Literal["SCHEDULED_ACTIVITY_UNSPECIFIED", "SCHEDULED_ACTIVITY_WORK",
+    "SCHEDULED_ACTIVITY_BREAK", "SCHEDULED_ACTIVITY_TRAINING", "SCHEDULED_ACTIVITY_OVERTIME",
+    "SCHEDULED_ACTIVITY_RESERVE", "SCHEDULED_ACTIVITY_TIME_OFF"]
+ObservedStatus = Literal["OBSERVED_STATUS_UNSPECIFIED", "OBSERVED_STATUS_SIGNED_OUT",
+    "OBSERVED_STATUS_NOT_READY", "OBSERVED_STATUS_READY"]
+ShiftActivityKind = Literal["SHIFT_ACTIVITY_KIND_UNSPECIFIED", "SHIFT_ACTIVITY_KIND_BREAK",
+    "SHIFT_ACTIVITY_KIND_TRAINING", "SHIFT_ACTIVITY_KIND_PAID_BREAK"]
+ScheduleGenerationState = Literal["SCHEDULE_GENERATION_STATE_UNSPECIFIED",
+    "SCHEDULE_GENERATION_STATE_RUNNING", "SCHEDULE_GENERATION_STATE_SUCCEEDED",
+    "SCHEDULE_GENERATION_STATE_FAILED"]
+ScheduleFixKind = Literal["SCHEDULE_FIX_KIND_UNSPECIFIED", "SCHEDULE_FIX_KIND_ADD_SHIFT",
+    "SCHEDULE_FIX_KIND_CALL_IN", "SCHEDULE_FIX_KIND_OVERTIME"]
 OfferEndedOutcome = Literal["OUTCOME_UNSPECIFIED", "OUTCOME_ACCEPTED", "OUTCOME_DECLINED",
     "OUTCOME_EXPIRED", "OUTCOME_RESCINDED", "OUTCOME_CANCELLED"]
 ConversationWarningWarning = Literal["WARNING_UNSPECIFIED", "WARNING_FIRST_REPLY",
@@ -159,7 +198,7 @@ WaitCauseKind = Literal["KIND_UNSPECIFIED", "KIND_QUARANTINED", "KIND_PAUSED_BY_
     "KIND_BEHIND_OTHERS", "KIND_RESIDENCY"]
 IdleCauseKind = Literal["KIND_UNSPECIFIED", "KIND_NOT_CONFIGURED", "KIND_LOGGED_OUT",
     "KIND_UNREACHABLE", "KIND_NOT_READY", "KIND_NOT_READY_NEXT", "KIND_NO_WAITING_WORK",
-    "KIND_NO_MATCHING_WORK"]
+    "KIND_NO_MATCHING_WORK", "KIND_DAILY_LIMIT", "KIND_CONCURRENCY_CAP"]
 
 class Access(Model):
     public: bool = False
@@ -2508,6 +2547,145 @@ class RedeemResumeLinkResponse(Model):
     account: str = ""
     widget_account: str = ""
 
+class ScorecardGoal(Model):
+    weight: int = 0
+    target: float = 0.0
+
+class CoachingSettings(Model):
+    first_reply: ScorecardGoal = UNSET
+    handle_time: ScorecardGoal = UNSET
+    resolution: ScorecardGoal = UNSET
+    csat: ScorecardGoal = UNSET
+    quality: ScorecardGoal = UNSET
+    adherence: ScorecardGoal = UNSET
+    ranked_from_handled: int = 0
+    board_places: int = 0
+    time_zone: str = ""
+
+class ScorecardResult(Model):
+    value: float = 0.0
+    points: float = 0.0
+
+class AgentScorecard(Model):
+    agent: str = ""
+    display_name: str = ""
+    site: str = ""
+    team: str = ""
+    handled: int = 0
+    score: float | None = None
+    rank: int = 0
+    first_reply: ScorecardResult = UNSET
+    handle_time: ScorecardResult = UNSET
+    resolution: ScorecardResult = UNSET
+    csat: ScorecardResult = UNSET
+    quality: ScorecardResult = UNSET
+    adherence: ScorecardResult = UNSET
+
+class RecognitionPlace(Model):
+    rank: int = 0
+    agent: str = ""
+    display_name: str = ""
+    site: str = ""
+
+class GetScorecardsRequest(Model):
+    month: str = ""
+    csv: bool = False
+
+class GetScorecardsResponse(Model):
+    month: str = ""
+    scorecards: Sequence[AgentScorecard] = ()
+    board: Sequence[RecognitionPlace] = ()
+    settings: CoachingSettings = UNSET
+    missing_sites: Sequence[str] = ()
+    has_sample: bool = False
+    csv: str = ""
+
+class GetCoachingSettingsRequest(Model): ...
+
+class GetCoachingSettingsResponse(Model):
+    settings: CoachingSettings = UNSET
+    revision: int = 0
+
+class SetCoachingSettingsRequest(Model):
+    request_id: str = ""
+    settings: CoachingSettings = UNSET
+    revision: int = 0
+
+class SetCoachingSettingsResponse(Model): ...
+
+class TrainedSkill(Model):
+    skill: str = ""
+    level: int = 0
+
+class TrainingAssignment(Model):
+    training_id: str = ""
+    agent: str = ""
+    title: str = ""
+    minutes: int = 0
+    due_wall_ms: int = 0
+    raises: TrainedSkill = UNSET
+    conversation_id: str = ""
+    state: TrainingState = "TRAINING_STATE_UNSPECIFIED"
+    assigned_by: str = ""
+    changed_by: str = ""
+    changed_wall_ms: int = 0
+
+class ListTrainingRequest(Model):
+    agent: str = ""
+
+class ListTrainingResponse(Model):
+    assignments: Sequence[TrainingAssignment] = ()
+    truncated: bool = False
+
+class AssignTrainingRequest(Model):
+    request_id: str = ""
+    agent: str = ""
+    title: str = ""
+    minutes: int = 0
+    due_wall_ms: int = 0
+    raises: TrainedSkill = UNSET
+
+class AssignTrainingResponse(Model):
+    assignment: TrainingAssignment = UNSET
+
+class CompleteTrainingRequest(Model):
+    request_id: str = ""
+    training_id: str = ""
+
+class CompleteTrainingResponse(Model):
+    assignment: TrainingAssignment = UNSET
+
+class CancelTrainingRequest(Model):
+    request_id: str = ""
+    training_id: str = ""
+
+class CancelTrainingResponse(Model): ...
+
+class DevelopmentPlan(Model):
+    agent: str = ""
+    display_name: str = ""
+    concurrent_max: int = 0
+    onboarding_until_wall_ms: int = 0
+    daily_max: int = 0
+    earned_skills: Sequence[TrainedSkill] = ()
+
+class ListDevelopmentPlansRequest(Model): ...
+
+class ListDevelopmentPlansResponse(Model):
+    plans: Sequence[DevelopmentPlan] = ()
+    skills: Sequence[str] = ()
+
+class UpdateDevelopmentPlanRequest(Model):
+    request_id: str = ""
+    agent: str = ""
+    concurrent_max: int | None = None
+    onboarding_days: int | None = None
+    daily_max: int | None = None
+    withdraw_skills: Sequence[str] = ()
+
+class UpdateDevelopmentPlanResponse(Model):
+    plan: DevelopmentPlan = UNSET
+
 class ConfigEdit(Model):
     path: Sequence[str] = ()
     value_json: str = ""
@@ -2893,6 +3071,104 @@ class MarkMentionReadRequest(Model):
     conversation_id: str = ""
 
 class MarkMentionReadResponse(Model): ...
+
+class ForecastSettings(Model):
+    time_zone: str = ""
+    staffing: StaffingSettings = UNSET
+    holidays: Sequence[ForecastHoliday] = ()
+    campaigns: Sequence[ForecastCampaign] = ()
+    overrides: Sequence[ForecastOverride] = ()
+
+class StaffingSettings(Model):
+    erlang_a: bool = False
+    concurrency: float | None = None
+    shrinkage_percent: float | None = None
+    occupancy_max_percent: float | None = None
+    target_percent: float | None = None
+    within_s: float | None = None
+    patience_s: float | None = None
+    handle_s: float | None = None
+
+class ForecastHoliday(Model):
+    date: str = ""
+    name: str = ""
+
+class ForecastCampaign(Model):
+    name: str = ""
+    first_date: str = ""
+    last_date: str = ""
+    uplift_percent: float = 0.0
+
+class ForecastOverride(Model):
+    date: str = ""
+    start_time: str = ""
+    end_time: str = ""
+    contacts: float | None = None
+    handle_s: float | None = None
+
+class GetForecastRequest(Model):
+    queue: str = ""
+    start_date: str = ""
+    days: int = 0
+
+class ForecastInterval(Model):
+    start_wall_ms: int = 0
+    local_time: str = ""
+    contacts: float = 0.0
+    low: float = 0.0
+    high: float = 0.0
+    handle_s: float = 0.0
+    agents: int = 0
+    actual: float | None = None
+    reforecast: float | None = None
+    events: Sequence[str] = ()
+    overridden: bool = False
+
+class ForecastAccuracy(Model):
+    days: int = 0
+    wape: float = 0.0
+    baseline_wape: float = 0.0
+    interval_coverage: float = 0.0
+    bias: float = 0.0
+
+class GetForecastResponse(Model):
+    intervals: Sequence[ForecastInterval] = ()
+    time_zone: str = ""
+    today: str = ""
+    history_days: int = 0
+    imported_days: int = 0
+    rough: bool = False
+    accuracy: ForecastAccuracy = UNSET
+    reforecast_factor: float | None = None
+    staffing: StaffingSettings = UNSET
+    missing_sites: Sequence[str] = ()
+    has_sample: bool = False
+
+class GetForecastSettingsRequest(Model):
+    queue: str = ""
+
+class GetForecastSettingsResponse(Model):
+    settings: ForecastSettings = UNSET
+    revision: int = 0
+
+class SetForecastSettingsRequest(Model):
+    request_id: str = ""
+    queue: str = ""
+    settings: ForecastSettings = UNSET
+    revision: int = 0
+
+class SetForecastSettingsResponse(Model): ...
+
+class ImportForecastHistoryRequest(Model):
+    request_id: str = ""
+    queue: str = ""
+    csv: str = ""
+    replace: bool = False
+
+class ImportForecastHistoryResponse(Model):
+    days: int = 0
+    duplicate_rows: int = 0
+    imported_days: int = 0
 
 class HotlineSettings(Model):
     number: str = ""
@@ -3356,6 +3632,354 @@ class FailedSearch(Model):
 class ListFailedSearchesResponse(Model):
     searches: Sequence[FailedSearch] = ()
     missing_cells: Sequence[str] = ()
+
+class ReviewQuestion(Model):
+    text: str = ""
+    weight: int = 0
+    critical: bool = False
+
+class ReviewForm(Model):
+    name: str = ""
+    version: int = 0
+    queues: Sequence[str] = ()
+    questions: Sequence[ReviewQuestion] = ()
+
+class QualitySettings(Model):
+    forms: Sequence[ReviewForm] = ()
+    random_percent: int = 0
+    new_agent_percent: int = 0
+    low_csat_max: int = 0
+    long_wait_seconds: int = 0
+    backlog_max: int = 0
+    appeal_days: int = 0
+    retention_days: int = 0
+
+class ReviewComment(Model):
+    sequence: int = 0
+    text: str = ""
+
+class ReviewEvaluation(Model):
+    reviewer: str = ""
+    reviewer_name: str = ""
+    answers: Sequence[ReviewAnswer] = ()
+    summary: str = ""
+    comments: Sequence[ReviewComment] = ()
+    submitted_wall_ms: int = 0
+    score: float | None = None
+    critical_failure: bool = False
+
+class QualityReview(Model):
+    review_id: str = ""
+    conversation_id: str = ""
+    state: ReviewState = "REVIEW_STATE_UNSPECIFIED"
+    reason: ReviewReason = "REVIEW_REASON_UNSPECIFIED"
+    agent: str = ""
+    agent_name: str = ""
+    queue: str = ""
+    site: str = ""
+    created_wall_ms: int = 0
+    revision: int = 0
+    form: ReviewForm = UNSET
+    evaluations: Sequence[ReviewEvaluation] = ()
+    score: float | None = None
+    appeal_until_wall_ms: int = 0
+    appeal: str = ""
+    training_id: str = ""
+
+class CreateReviewRequest(Model):
+    request_id: str = ""
+    conversation_id: str = ""
+    calibration: bool = False
+
+class CreateReviewResponse(Model):
+    review_id: str = ""
+
+class ListReviewsRequest(Model):
+    state: ReviewState = "REVIEW_STATE_UNSPECIFIED"
+    agent: str = ""
+    calibration: bool = False
+    page_token: str = ""
+
+class ListReviewsResponse(Model):
+    reviews: Sequence[QualityReview] = ()
+    next_page_token: str = ""
+    missing_sites: Sequence[str] = ()
+
+class GetReviewRequest(Model):
+    review_id: str = ""
+
+class GetReviewResponse(Model):
+    review: QualityReview = UNSET
+    spreads: Sequence[float] = ()
+    may_score: bool = False
+    may_acknowledge: bool = False
+    may_appeal: bool = False
+
+class GetReviewTranscriptRequest(Model):
+    review_id: str = ""
+    after_sequence: int = 0
+    after_note: int = 0
+
+class GetReviewTranscriptResponse(Model):
+    page: SupervisorServiceGetTranscriptResponse = UNSET
+
+class ScoreReviewRequest(Model):
+    request_id: str = ""
+    review_id: str = ""
+    revision: int = 0
+    answers: Sequence[ReviewAnswer] = ()
+    summary: str = ""
+    comments: Sequence[ReviewComment] = ()
+    draft: bool = False
+
+class ScoreReviewResponse(Model):
+    revision: int = 0
+
+class RespondToReviewRequest(Model):
+    request_id: str = ""
+    review_id: str = ""
+    appeal: str | None = None
+
+class RespondToReviewResponse(Model): ...
+
+class CloseReviewRequest(Model):
+    request_id: str = ""
+    review_id: str = ""
+    revision: int = 0
+
+class CloseReviewResponse(Model): ...
+
+class AssignReviewTrainingRequest(Model):
+    request_id: str = ""
+    review_id: str = ""
+    title: str = ""
+    minutes: int = 0
+
+class AssignReviewTrainingResponse(Model):
+    training_id: str = ""
+
+class GetQualitySettingsRequest(Model): ...
+
+class GetQualitySettingsResponse(Model):
+    settings: QualitySettings = UNSET
+    revision: int = 0
+
+class SetQualitySettingsRequest(Model):
+    request_id: str = ""
+    settings: QualitySettings = UNSET
+    revision: int = 0
+
+class SetQualitySettingsResponse(Model): ...
+
+class RegionHoliday(Model):
+    date: str = ""
+    name: str = ""
+
+class HoldingMessage(Model):
+    language: str = ""
+    text: str = ""
+
+class RegionTimes(Model):
+    answer_within_s: int = 0
+    holding_after_s: int = 0
+    callback_after_s: int = 0
+
+class RegionProfile(Model):
+    name: str = ""
+    time_zone: str = ""
+    holidays: Sequence[RegionHoliday] = ()
+    form_of_address: str = ""
+    holding_messages: Sequence[HoldingMessage] = ()
+    posts_holding_message: bool = False
+    suggests_callback: bool = False
+    overrides: RegionTimes = UNSET
+
+class PatienceEstimate(Model):
+    offered: int = 0
+    abandoned: int = 0
+    patience_s: float | None = None
+
+class CustomerRegion(Model):
+    region: str = ""
+    profile: RegionProfile = UNSET
+    revision: int = 0
+    estimate: PatienceEstimate = UNSET
+    times: RegionTimes = UNSET
+
+class ListRegionsRequest(Model): ...
+
+class ListRegionsResponse(Model):
+    regions: Sequence[CustomerRegion] = ()
+    estimated_wall_ms: int = 0
+    missing_sites: Sequence[str] = ()
+    has_sample: bool = False
+
+class SetRegionProfileRequest(Model):
+    request_id: str = ""
+    region: str = ""
+    profile: RegionProfile = UNSET
+    revision: int = 0
+
+class SetRegionProfileResponse(Model): ...
+
+class DeleteRegionProfileRequest(Model):
+    request_id: str = ""
+    region: str = ""
+
+class DeleteRegionProfileResponse(Model): ...
+
+class EstimatePatienceRequest(Model):
+    request_id: str = ""
+
+class EstimatePatienceResponse(Model):
+    estimated_wall_ms: int = 0
+
+class GetRegionCardRequest(Model):
+    account: str = ""
+
+class RegionCard(Model):
+    name: str = ""
+    time_zone: str = ""
+    holiday: str = ""
+    form_of_address: str = ""
+
+class GetRegionCardResponse(Model):
+    card: RegionCard = UNSET
+
+class ReportMeasure(Model):
+    id: str = ""
+    name: str = ""
+    unit: ReportUnit = "REPORT_UNIT_UNSPECIFIED"
+    definition: str = ""
+    direction: int = 0
+
+class ReportFilter(Model):
+    property: ReportGrouping = "REPORT_GROUPING_UNSPECIFIED"
+    values: Sequence[str] = ()
+
+class ReportQuery(Model):
+    from_date: str = ""
+    to_date: str = ""
+    from_wall_ms: int = 0
+    to_wall_ms: int = 0
+    time_zone: str = ""
+    group_by: ReportGrouping = "REPORT_GROUPING_UNSPECIFIED"
+    interval: ReportInterval = "REPORT_INTERVAL_UNSPECIFIED"
+    filters: Sequence[ReportFilter] = ()
+    days: int = 0
+
+class ReportLine(Model):
+    key: str = ""
+    from_wall_ms: int = 0
+    to_wall_ms: int = 0
+    hour_of_week: int | None = None
+    label: str = ""
+    values: Mapping[str, float] = EMPTY
+    previous: Mapping[str, float] = EMPTY
+
+class ListReportMeasuresRequest(Model): ...
+
+class ListReportMeasuresResponse(Model):
+    measures: Sequence[ReportMeasure] = ()
+
+class RunReportRequest(Model):
+    query: ReportQuery = UNSET
+    compare: bool = False
+
+class RunReportResponse(Model):
+    rows: Sequence[ReportLine] = ()
+    total: ReportLine = UNSET
+    missing_sites: Sequence[str] = ()
+    has_sample: bool = False
+
+class ExportReportRequest(Model):
+    query: ReportQuery = UNSET
+
+class ExportReportResponse(Model):
+    csv: str = ""
+    missing_sites: Sequence[str] = ()
+    has_sample: bool = False
+
+class ListRisingTopicsRequest(Model):
+    query: ReportQuery = UNSET
+
+class RisingTopic(Model):
+    topic: str = ""
+    offered: int = 0
+    previous_offered: int = 0
+
+class ListRisingTopicsResponse(Model):
+    topics: Sequence[RisingTopic] = ()
+    missing_sites: Sequence[str] = ()
+    has_sample: bool = False
+
+class DrillDownReportRequest(Model):
+    query: ReportQuery = UNSET
+    measure: str = ""
+    hour_of_week: int | None = None
+    page_size: int = 0
+    page_token: str = ""
+
+class ReportedConversation(Model):
+    id: str = ""
+    is_ticket: bool = False
+    is_sample: bool = False
+    opened_wall_ms: int = 0
+    queue: str = ""
+    agent: str = ""
+    channel: str = ""
+    topic: str = ""
+    disposition: str = ""
+    wait_s: float = 0.0
+    score: int = 0
+    values: Mapping[str, float] = EMPTY
+
+class DrillDownReportResponse(Model):
+    conversations: Sequence[ReportedConversation] = ()
+    total: int = 0
+    next_page_token: str = ""
+    missing_sites: Sequence[str] = ()
+
+class ReportSubscription(Model):
+    name: str = ""
+    query: ReportQuery = UNSET
+    period: ReportInterval = "REPORT_INTERVAL_UNSPECIFIED"
+    send_hour: int = 0
+    account: str = ""
+    recipients: Sequence[str] = ()
+    next_wall_ms: int = 0
+    last_error: str = ""
+
+class ListReportSubscriptionsRequest(Model): ...
+
+class ListReportSubscriptionsResponse(Model):
+    subscriptions: Sequence[ReportSubscription] = ()
+    email_accounts: Sequence[str] = ()
+
+class SetReportSubscriptionRequest(Model):
+    request_id: str = ""
+    subscription: ReportSubscription = UNSET
+
+class SetReportSubscriptionResponse(Model):
+    subscription: ReportSubscription = UNSET
+
+class DeleteReportSubscriptionRequest(Model):
+    request_id: str = ""
+    name: str = ""
+
+class DeleteReportSubscriptionResponse(Model): ...
+
+class CreateSampleHistoryRequest(Model):
+    request_id: str = ""
+    days: int = 0
+
+class CreateSampleHistoryResponse(Model):
+    conversations: int = 0
+
+class DeleteSampleHistoryRequest(Model):
+    request_id: str = ""
+
+class DeleteSampleHistoryResponse(Model): ...
 
 class SearchTranscriptsRequest(Model):
     query: str = ""
@@ -4250,3 +4874,320 @@ class GetVisitorDetailsRequest(Model):
 
 class GetVisitorDetailsResponse(Model):
     details: VisitorDetails = UNSET
+
+class ScheduledAgent(Model):
+    id: str = ""
+    display_name: str = ""
+    site: str = ""
+
+class ScheduledPeriod(Model):
+    activity: ScheduledActivity = "SCHEDULED_ACTIVITY_UNSPECIFIED"
+    start_wall_ms: int = 0
+    end_wall_ms: int = 0
+
+class ScheduleEntry(Model):
+    agent: ScheduledAgent = UNSET
+    period: ScheduledPeriod = UNSET
+    template: str = ""
+    parts: Sequence[ScheduledPeriod] = ()
+
+class ShiftRequest(Model):
+    id: str = ""
+    kind: ShiftRequestKind = "SHIFT_REQUEST_KIND_UNSPECIFIED"
+    state: ShiftRequestState = "SHIFT_REQUEST_STATE_UNSPECIFIED"
+    agent: ScheduledAgent = UNSET
+    recipients: Sequence[ScheduledAgent] = ()
+    start_wall_ms: int = 0
+    end_wall_ms: int = 0
+    return_start_wall_ms: int = 0
+    return_end_wall_ms: int = 0
+    note: str = ""
+    created_by: str = ""
+    closed_by: str = ""
+    actions: Sequence[ShiftRequestAction] = ()
+
+class GetAgentScheduleRequest(Model):
+    agent: str = ""
+    from_wall_ms: int = 0
+    to_wall_ms: int = 0
+    include_colleagues: bool = False
+
+class GetAgentScheduleResponse(Model):
+    entries: Sequence[ScheduleEntry] = ()
+    time_zone: str = ""
+    calendar_url: str = ""
+    colleagues: Sequence[ScheduledAgent] = ()
+    colleague_entries: Sequence[ScheduleEntry] = ()
+
+class SetCalendarFeedRequest(Model):
+    request_id: str = ""
+    enabled: bool = False
+
+class SetCalendarFeedResponse(Model): ...
+
+class CreateShiftRequestRequest(Model):
+    request_id: str = ""
+    kind: ShiftRequestKind = "SHIFT_REQUEST_KIND_UNSPECIFIED"
+    agent: str = ""
+    recipients: Sequence[str] = ()
+    start_wall_ms: int = 0
+    end_wall_ms: int = 0
+    return_start_wall_ms: int = 0
+    note: str = ""
+
+class CreateShiftRequestResponse(Model):
+    request: ShiftRequest = UNSET
+
+class AnswerShiftRequestRequest(Model):
+    request_id: str = ""
+    id: str = ""
+    action: ShiftRequestAction = "SHIFT_REQUEST_ACTION_UNSPECIFIED"
+
+class AnswerShiftRequestResponse(Model):
+    request: ShiftRequest = UNSET
+
+class ListShiftRequestsRequest(Model):
+    awaiting_only: bool = False
+    own_only: bool = False
+
+class ListShiftRequestsResponse(Model):
+    requests: Sequence[ShiftRequest] = ()
+    awaiting: int = 0
+
+class ListCoverCandidatesRequest(Model):
+    start_wall_ms: int = 0
+    end_wall_ms: int = 0
+    site: str = ""
+
+class CoverCandidate(Model):
+    agent: ScheduledAgent = UNSET
+    reserve: bool = False
+    obstacle: str = ""
+
+class ListCoverCandidatesResponse(Model):
+    candidates: Sequence[CoverCandidate] = ()
+
+class GetAdherenceRequest(Model):
+    site: str = ""
+
+class AgentAdherence(Model):
+    agent: ScheduledAgent = UNSET
+    activity: ScheduledActivity = "SCHEDULED_ACTIVITY_UNSPECIFIED"
+    status: ObservedStatus = "OBSERVED_STATUS_UNSPECIFIED"
+    deviating_since_wall_ms: int = 0
+    today: float | None = None
+
+class GetAdherenceResponse(Model):
+    agents: Sequence[AgentAdherence] = ()
+    missing_sites: Sequence[str] = ()
+    sample: bool = False
+
+class ExportPayrollRequest(Model):
+    first_date: str = ""
+    last_date: str = ""
+    site: str = ""
+
+class PayrollHours(Model):
+    regular: float = 0.0
+    overtime: float = 0.0
+    night: float = 0.0
+
+class PayrollRow(Model):
+    agent: ScheduledAgent = UNSET
+    scheduled: PayrollHours = UNSET
+    signed_in: PayrollHours = UNSET
+    unscheduled_hours: float | None = None
+
+class ExportPayrollResponse(Model):
+    rows: Sequence[PayrollRow] = ()
+    csv: str = ""
+    missing_sites: Sequence[str] = ()
+    sample: bool = False
+
+class ScheduledShift(Model):
+    template: str = ""
+    start_wall_ms: int = 0
+    end_wall_ms: int = 0
+    activities: Sequence[ShiftActivity] = ()
+    overtime_minutes: int = 0
+    reserve: bool = False
+
+class ShiftActivity(Model):
+    kind: ShiftActivityKind = "SHIFT_ACTIVITY_KIND_UNSPECIFIED"
+    start_wall_ms: int = 0
+    end_wall_ms: int = 0
+    title: str = ""
+
+class ScheduleViolation(Model):
+    agent: str = ""
+    rule: str = ""
+    start_wall_ms: int = 0
+    message: str = ""
+
+class ShiftTemplate(Model):
+    name: str = ""
+    sites: Sequence[str] = ()
+    start_minute: int = 0
+    minutes: int = 0
+    start_offsets: Sequence[int] = ()
+    breaks: Sequence[ShiftBreak] = ()
+
+class ShiftBreak(Model):
+    minutes: int = 0
+    earliest_minute: int = 0
+    latest_minute: int = 0
+    paid: bool = False
+
+class WorkingTimeRules(Model):
+    min_rest_hours: int = 0
+    max_consecutive_days: int = 0
+    max_consecutive_nights: int = 0
+    min_rest_days: int = 0
+    max_consecutive_weekends: int = 0
+    min_weekly_hours: int = 0
+    max_weekly_hours: int = 0
+    max_weekly_hours_with_overtime: int = 0
+    night_start_hour: int = 0
+    night_end_hour: int = 0
+    night_premium_percent: int = 0
+
+class AgentContract(Model):
+    agent: str = ""
+    min_weekly_hours: int = 0
+    max_weekly_hours: int = 0
+    templates: Sequence[str] = ()
+    excluded: bool = False
+
+class ScheduleSettings(Model):
+    templates: Sequence[ShiftTemplate] = ()
+    rules: WorkingTimeRules = UNSET
+    contracts: Sequence[AgentContract] = ()
+    advisory: bool = False
+
+class ScheduleGeneration(Model):
+    state: ScheduleGenerationState = "SCHEDULE_GENERATION_STATE_UNSPECIFIED"
+    error: str = ""
+    timed_out: bool = False
+    unplaced_training: Sequence[str] = ()
+
+class ScheduleSite(Model):
+    id: str = ""
+    name: str = ""
+    time_zone: str = ""
+
+class RosterRow(Model):
+    agent: str = ""
+    display_name: str = ""
+    site: str = ""
+    days: Sequence[RosterDay] = ()
+    paid_minutes: int = 0
+    revision: int = 0
+    published: bool = False
+
+class RosterDay(Model):
+    shifts: Sequence[ScheduledShift] = ()
+    time_off: bool = False
+    changed: bool = False
+
+class CoverageInterval(Model):
+    start_wall_ms: int = 0
+    needed: int = 0
+    scheduled: float = 0.0
+    missing: float = 0.0
+    contacts: float = 0.0
+    handle_seconds: float = 0.0
+    service_level: float = 0.0
+    service_level_without_gaps: float = 0.0
+
+class ScheduleGap(Model):
+    queue: str = ""
+    start_wall_ms: int = 0
+    end_wall_ms: int = 0
+    missing: float = 0.0
+    service_level: float = 0.0
+    cause: str = ""
+    fix: ScheduleFix = UNSET
+
+class ScheduleFix(Model):
+    kind: ScheduleFixKind = "SCHEDULE_FIX_KIND_UNSPECIFIED"
+    agent: str = ""
+    start_wall_ms: int = 0
+    end_wall_ms: int = 0
+    template: str = ""
+    day: int = 0
+
+class GetScheduleRequest(Model):
+    week: str = ""
+    site: str = ""
+    queue: str = ""
+
+class GetScheduleResponse(Model):
+    week: str = ""
+    sites: Sequence[ScheduleSite] = ()
+    time_zone: str = ""
+    rows: Sequence[RosterRow] = ()
+    violations: Sequence[ScheduleViolation] = ()
+    coverage: Sequence[CoverageInterval] = ()
+    gaps: Sequence[ScheduleGap] = ()
+    queues: Sequence[str] = ()
+    service_level_target: float = 0.0
+    revision: int = 0
+    has_draft: bool = False
+    generation: ScheduleGeneration = UNSET
+    rough: bool = False
+    sample: bool = False
+    forecast_error: str = ""
+
+class GenerateScheduleRequest(Model):
+    request_id: str = ""
+    week: str = ""
+    time_limit_seconds: int = 0
+
+class GenerateScheduleResponse(Model): ...
+
+class SetShiftRequest(Model):
+    request_id: str = ""
+    week: str = ""
+    agent: str = ""
+    days: Sequence[int] = ()
+    template: str = ""
+    start_minute: int | None = None
+    overtime_minutes: int = 0
+    reserve: bool = False
+    revision: int = 0
+
+class SetShiftResponse(Model):
+    violations: Sequence[ScheduleViolation] = ()
+
+class CopyScheduleRequest(Model):
+    request_id: str = ""
+    week: str = ""
+    from_week: str = ""
+    site: str = ""
+
+class CopyScheduleResponse(Model):
+    agents: int = 0
+
+class PublishScheduleRequest(Model):
+    request_id: str = ""
+    week: str = ""
+    site: str = ""
+    revision: int = 0
+    accept_violations: bool = False
+
+class PublishScheduleResponse(Model):
+    agents: int = 0
+    violations: int = 0
+
+class GetScheduleSettingsRequest(Model): ...
+
+class GetScheduleSettingsResponse(Model):
+    settings: ScheduleSettings = UNSET
+    revision: int = 0
+
+class SetScheduleSettingsRequest(Model):
+    request_id: str = ""
+    settings: ScheduleSettings = UNSET
+    revision: int = 0
+
+class SetScheduleSettingsResponse(Model): ...

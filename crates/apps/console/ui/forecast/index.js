@@ -58,7 +58,7 @@ function Week(inputs) {
   const day = [route.value.query.get("day"), forecast.today].find((date) => dates.includes(date ?? "")) ?? dates[0];
   return html`<${PartialBanner} cells=${forecast.missingSites} />
     ${!day ? html`<${Empty} icon="trending-up" title=${t("noHistory")} text=${t("noHistoryText")} />` : html`
-      ${forecast.rough && html`<div class="banner warn" role="status">${icon("triangle-alert")}<p>${t("rough")}</p></div>`}
+      ${forecast.rough && forecast.missingSites.length === 0 && html`<div class="banner warn" role="status">${icon("triangle-alert")}<p>${t("rough")}</p></div>`}
       <div class="split"><${WeekChart} forecast=${forecast} /><${Accuracy} forecast=${forecast} /></div>
       <${DayCharts} forecast=${forecast} day=${day} />
       <div class="split"><${Days} forecast=${forecast} dates=${dates} day=${day} /><${Plans} ...${inputs} day=${day} /></div>`}`;
