@@ -106,6 +106,9 @@ function Plot({ label, labels, series, ticks = labels, format, height, max, mark
   const active = pointed !== undefined && pointed < labels.length ? pointed : undefined;
   const peaks = labels.map((_, at) => Math.max(stacked(series, at), ...series.map(({ values }) => values[at] ?? 0)));
   const grid = gridValues(max ?? (Math.max(0, ...peaks) || 5));
+  // A format that rounds would label 0.6 as 1.
+  const exact = grid.filter((value) => Number.isInteger(value) || format(value) !== format(Math.round(value)));
+  const labelled = exact.filter((value, at) => at === 0 || format(value) !== format(exact[at - 1] ?? 0));
   const left = Math.max(...grid.map((value) => format(value).length)) * CHARACTER_PX + 10;
   const slot = Math.max(1, width - left - RIGHT) / Math.max(1, labels.length);
   const x = (/** @type {number} */ index) => left + slot * (index + 0.5);
@@ -129,8 +132,8 @@ function Plot({ label, labels, series, ticks = labels, format, height, max, mark
     onPointerMove=${(/** @type {PointerEvent} */ event) => setPointed(indexAt(event))} onPointerLeave=${() => setPointed(undefined)}
     onBlur=${() => setPointed(undefined)} onClick=${(/** @type {MouseEvent} */ event) => labels.length > 0 && onSelect?.(indexAt(event))}>
     ${width > 0 && html`<svg width=${width} height=${height} aria-hidden="true">
-      ${grid.map((value, at) => html`<path class="chart-grid" d="M${left},${Math.round(y(value)) + 0.5}H${width}" />
-        ${(at === 0 || format(value) !== format(grid[at - 1] ?? 0)) && html`<text x=${left - 8} y=${y(value) + 4} text-anchor="end">${format(value)}</text>`}`)}
+      ${grid.map((value) => html`<path class="chart-grid" d="M${left},${Math.round(y(value)) + 0.5}H${width}" />
+        ${labelled.includes(value) && html`<text x=${left - 8} y=${y(value) + 4} text-anchor="end">${format(value)}</text>`}`)}
       ${shownTicks(ticks, slot).map((at) => html`<text x=${Math.min(x(at), width - ((ticks[at] ?? "").length * CHARACTER_PX) / 2)} y=${height - 4} text-anchor="middle">${ticks[at]}</text>`)}
       ${layers.map((one) => html`<path class=${classOf(one)} d=${pathOf(one, series.slice(0, series.indexOf(one)), { x, y, slot })} />`)}
       ${marker !== undefined && html`<path class="chart-marker" d=${rule(marker)} />`}
