@@ -18,7 +18,7 @@ const PRICE_START: f64 = 2.0;
 /// The bounds of a price. The highest justifies a whole shift to cover one break.
 const PRICE_MIN: f64 = 0.7;
 const PRICE_MAX: f64 = 400.0;
-/// The factor by which a price rises after each pass over the agents that leaves a shortfall.
+/// The factor by which a price rises after each search iteration that leaves a shortfall.
 const PRICE_RISE: f64 = 1.15;
 /// The factor by which all prices fall after each round.
 const PRICE_FALL: f64 = 0.7;
