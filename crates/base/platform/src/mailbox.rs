@@ -227,6 +227,23 @@ impl<T> Sender<T> {
         self.shared.fill(message).map_err(SendError::Closed)
     }
 
+    /// Like [`Self::try_send`], but returns the waker of a waiting receiver instead of waking it.
+    /// The caller must wake it, and can do so for many mailboxes from their receivers' own thread.
+    pub fn try_send_without_waking(&self, message: T) -> Result<Option<Waker>, SendError<T>> {
+        match self.shared.permits.try_acquire() {
+            Ok(permit) => permit.forget(),
+            Err(TryAcquireError::NoPermits) => return Err(SendError::Full(message)),
+            Err(TryAcquireError::Closed) => return Err(SendError::Closed(message)),
+        }
+        let mut state = self.shared.state.lock();
+        if state.receiver_state == ReceiverState::Dropped {
+            return Err(SendError::Closed(message));
+        }
+        state.queue.push_back(message);
+        // The waker stays registered, so that the next ordinary send is not delayed.
+        Ok(state.reader.clone())
+    }
+
     /// Sends `message`, waiting for capacity. Fails only with [`SendError::Closed`].
     pub async fn send(&self, message: T) -> Result<(), SendError<T>> {
         match self.shared.permits.acquire().await {

@@ -51,16 +51,16 @@ pub struct Threads {
 }
 
 impl Default for Threads {
-    /// Uses half the CPUs for `raft` (at most two), one thread per CPU for `edge`, and one thread
-    /// for `compute`.
+    /// Uses half the CPUs for `raft` (at most two), all CPUs but one for `edge`, and one thread for
+    /// `compute`.
     ///
-    /// On two CPUs, a second `raft` thread only competes with the first. In the `bench messages`
-    /// benchmark, using one thread gave 10% higher throughput.
+    /// On two CPUs, a second thread in either executor only competes with the other executor, and
+    /// lowers the throughput of `antiphon-bench messages`.
     fn default() -> Self {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
             raft: (processors / 2).clamp(1, 2),
-            edge: processors,
+            edge: processors.saturating_sub(1).max(1),
             compute: 1,
         }
     }

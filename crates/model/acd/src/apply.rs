@@ -12,7 +12,7 @@ use records::{Time, Txn};
 
 use super::archive::SEALS_MAX;
 use super::checkpoint::Digest;
-use super::command::{Command, Entry, Tick};
+use super::command::{Command, Entry, Send, Tick};
 use super::conversation::{Conversation, Phase};
 use super::deadlines::TICK_MAX;
 use super::decide::{self, subject_of};
@@ -96,6 +96,10 @@ impl Cell {
                 let time = run.time();
                 let result = run.state.records.apply(txn, time);
                 Ok(CommandResult::Txn(Box::new(result)))
+            }
+            Command::SendBatch(sends) => {
+                let send = |send: &Send| run.command(&Command::Send(send.clone()), None);
+                Ok(CommandResult::Batch(sends.iter().map(send).collect()))
             }
             command => run.command(command, entry.txn.as_deref()),
         };

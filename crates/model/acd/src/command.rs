@@ -172,6 +172,9 @@ pub enum Command {
     Txn(Arc<Txn>),
     /// Replaces an agent's limits and earned skills. Proposed by the leader.
     SetLimits(SetLimits),
+    /// Applies several [`Command::Send`] commands in order. Each is accepted or refused on its own,
+    /// and the result is a `CommandResult::Batch`. Proposed by the leader.
+    SendBatch(Vec<Send>),
 }
 
 /// The first entry of a leader's term.
@@ -232,6 +235,7 @@ impl Command {
             | Self::ResumeQueue(_)
             | Self::SetShift(_)
             | Self::SetLimits(_)
+            | Self::SendBatch(_)
             | Self::OverflowQueue(_)
             | Self::RemoteRequestAnswered(_)
             | Self::CancelRemoteRequest(_)

@@ -64,7 +64,10 @@ pub(crate) fn decide(
 ) -> Result<CommandResult, Refusal> {
     match command {
         Command::LeaderStarted(started) => Ok(leader::started(batch, started)),
-        Command::Tick(_) | Command::MatchMore | Command::Txn(_) => Ok(CommandResult::Nothing),
+        // `apply` handles these commands itself.
+        Command::Tick(_) | Command::MatchMore | Command::Txn(_) | Command::SendBatch(_) => {
+            Ok(CommandResult::Nothing)
+        }
         Command::RaiseVersion(version) => Ok(leader::raise_version(batch, *version)),
         Command::AssignBuckets(buckets) => Ok(leader::hold_buckets(batch, buckets)),
         Command::ActivateRoutingConfig(config) => Ok(routing_config::adopt(batch, config)),

@@ -18,7 +18,7 @@
 use super::Cell;
 use super::command::Command;
 use types::ids::MachineVersion;
-use types::version::{FIRST_VERSION, NO_VERSION, WORKFORCE_VERSION};
+use types::version::{BATCHING_VERSION, FIRST_VERSION, NO_VERSION, WORKFORCE_VERSION};
 
 /// The error for a command that is newer than the active version of the state machine's rules. Such
 /// a command must not be proposed, and halts every replica if it is.
@@ -38,6 +38,7 @@ impl Command {
             // A leader must be able to start its term and raise the version under any version.
             Self::LeaderStarted(_) | Self::RaiseVersion(_) => NO_VERSION,
             Self::SetLimits(_) => WORKFORCE_VERSION,
+            Self::SendBatch(_) => BATCHING_VERSION,
             _ => FIRST_VERSION,
         }
     }

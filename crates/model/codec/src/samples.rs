@@ -217,7 +217,10 @@ fn transfers() -> impl Strategy<Value = Transfer> {
 fn conversation_commands() -> BoxedStrategy<Command> {
     prop_oneof![
         opening_commands(),
-        sends().prop_map(Command::Send),
+        prop_oneof![
+            sends().prop_map(Command::Send),
+            vec(sends(), 0..4).prop_map(Command::SendBatch),
+        ],
         (conversations(), any::<bool>(), any::<bool>()).prop_map(
             |(conversation, attached, our_fault)| {
                 Command::CustomerPresence(CustomerPresence {

@@ -19,7 +19,7 @@ pub const PAGE_ITEMS_MAX: usize = 1_000;
 pub const PAGE_BYTES: u64 = 1024 * 1024;
 /// Maximum size of an event.
 pub const EVENT_BYTES_MAX: u64 = 8 * 1024;
-/// Maximum size of the event feed, which is about 100,000 events. Beyond it, the oldest events are
+/// Maximum size of the event feed, which is about 50,000 events. Beyond it, the oldest events are
 /// dropped even if a consumer has not read them.
 pub const FEED_BYTES_MAX: u64 = 32 * 1024 * 1024;
 /// How long a request ID is remembered, in milliseconds. The SDK retries for at most two minutes.

@@ -17,14 +17,16 @@ pub const FINALIZING_VERSION: MachineVersion = MachineVersion(2);
 pub const BOTS_VERSION: MachineVersion = MachineVersion(2);
 /// The version from which agents can have limits and the feed summarizes completed conversations.
 pub const WORKFORCE_VERSION: MachineVersion = MachineVersion(2);
+/// The version from which one log entry can carry many messages.
+pub const BATCHING_VERSION: MachineVersion = MachineVersion(3);
 /// The newest version that this binary supports.
-pub const NEWEST_VERSION: MachineVersion = FINALIZING_VERSION;
+pub const NEWEST_VERSION: MachineVersion = BATCHING_VERSION;
 
 /// Returns the oldest release that supports a version, or `None` if this binary does not know it.
 pub fn first_release(version: MachineVersion) -> Option<&'static str> {
     match version {
         FIRST_VERSION => Some("0.1.0"),
-        FINALIZING_VERSION => Some("0.2.0"),
+        FINALIZING_VERSION | BATCHING_VERSION => Some("0.2.0"),
         _ => None,
     }
 }

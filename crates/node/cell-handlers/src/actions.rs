@@ -32,6 +32,10 @@ pub(crate) struct InFlightActions<A> {
     in_flight: FuturesUnordered<InFlightAction<A>>,
     /// While this timer runs, messages from a rate-limited client are not read.
     read_pause: Option<Pin<Box<Sleep>>>,
+    /// An action that starts when all others have completed.
+    deferred: Option<Box<(A, Command)>>,
+    /// True if only one action may be in flight while the cell is overloaded.
+    is_throttled_by_overload: bool,
 }
 
 /// One in-flight action.
@@ -71,7 +75,23 @@ impl<A: Unpin> InFlightActions<A> {
             set_trace: None,
             in_flight: FuturesUnordered::new(),
             read_pause: None,
+            deferred: None,
+            is_throttled_by_overload: false,
         }
+    }
+
+    /// Allows only one action in flight while the cell is overloaded, so that further messages wait
+    /// at the client. Agent streams must not use this, because it would delay their heartbeats.
+    pub(crate) fn throttled_by_overload(self) -> Self {
+        Self {
+            is_throttled_by_overload: true,
+            ..self
+        }
+    }
+
+    /// Starts an action when those in flight have completed. No request is read until then.
+    pub(crate) fn start_when_idle(&mut self, tag: A, command: Command) {
+        self.deferred = Some(Box::new((tag, command)));
     }
 
     /// Starts an action. By the time this returns, the command has been handed to the task that
@@ -127,6 +147,11 @@ impl<A: Unpin> InFlightActions<A> {
 
     /// Polls for the next completed action. Returns `Pending` if none is in flight.
     pub(crate) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<CompletedAction<A>> {
+        if let Some(deferred) = self.deferred.take_if(|_| self.in_flight.is_empty())
+            && let Some(completed) = self.start(deferred.0, deferred.1)
+        {
+            return Poll::Ready(completed);
+        }
         match self.in_flight.poll_next_unpin(context) {
             Poll::Ready(Some(Some(completed))) => {
                 self.apply_rate_limit(&completed.1);
@@ -155,13 +180,18 @@ impl<A: Unpin> InFlightActions<A> {
             self.read_pause = None;
         }
         // No waker is needed, because the stream polls again whenever an action completes.
-        match self.in_flight.len() < limits::STREAM_ACTIONS_MAX {
-            true => Poll::Ready(()),
-            false => Poll::Pending,
+        let is_full = match self.in_flight.len() {
+            0 => false,
+            limits::STREAM_ACTIONS_MAX.. => true,
+            _ => self.is_throttled_by_overload && self.handle.is_overloaded(),
+        };
+        match is_full || self.deferred.is_some() {
+            true => Poll::Pending,
+            false => Poll::Ready(()),
         }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.in_flight.is_empty()
+        self.in_flight.is_empty() && self.deferred.is_none()
     }
 }

@@ -386,6 +386,9 @@ impl AgentSessionStream {
                     let leader = leader.clone();
                     let answer = async move { leader.perform(command).await };
                     actions.track(request, answer.boxed());
+                } else if ends_session(&request) && !actions.is_empty() {
+                    // The agent's earlier replies would be refused if the logout overtook them.
+                    actions.start_when_idle(request, command);
                 } else if let Some(answered) = actions.start(request, command) {
                     self.on_completed(answered, out);
                 }
@@ -528,6 +531,7 @@ pub(super) fn work_done(request: &Request, done: CommandResult) -> ActionDone {
         | CommandResult::LoggedIn(_)
         | CommandResult::Ticked(_)
         | CommandResult::Txn(_)
+        | CommandResult::Batch(_)
         | CommandResult::Reservation(_) => answer,
     }
 }

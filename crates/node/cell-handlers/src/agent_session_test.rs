@@ -579,3 +579,22 @@ async fn note_by_agent_who_is_not_signed_in_is_refused() {
     let refused = refused.expect_err("bo has no session");
     assert_eq!(refused.reason(), ErrorReason::StaleSession);
 }
+
+#[tokio::test(start_paused = true)]
+async fn logout_does_not_overtake_an_earlier_reply() {
+    let node = TestCell::start().await;
+    let mut ana = TestAgent::log_in(&node, "ana", "d1").await;
+    let opened = open_conversation(&node, "o1", "li", "hello").await;
+    let offer = until!(ana.next(), AgentResponse::Offer(offer) => offer);
+    ana.accept("a1", &offer);
+    let done = until!(ana.next(), AgentResponse::Done(done) => done);
+    ana.reply("m1", &opened.conversation_id, done.owner_epoch, "goodbye");
+    ana.send_action(Action::LogOut(LogOutRequest {
+        request_id: "out".into(),
+        ..Default::default()
+    }));
+    for id in ["m1", "out"] {
+        let done = until!(ana.next(), AgentResponse::Done(done) => done);
+        assert_eq!(done.request_id, id);
+    }
+}

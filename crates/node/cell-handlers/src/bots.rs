@@ -66,7 +66,7 @@ impl LeaderHandler {
         };
         if let Some(conversation) = handed_off {
             // A first message that arrived after the `Open` has not chosen the queue yet.
-            self.spawn_reclassify(conversation, None);
+            self.spawn_reclassify(conversation, None, None);
         }
         let sequence = match result {
             CommandResult::Sent(sent) => sent.sequence.0,

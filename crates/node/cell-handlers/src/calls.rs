@@ -17,6 +17,7 @@ use requests::validate;
 use types::ids::{AgentId, NodeId, Sequence};
 
 use super::direct_transfer::ActionFailure;
+use super::reclassify::QueueConfirmed;
 use super::{LeaderHandler, agent_session};
 use crate::convert;
 use crate::customer_access::check_anonymous_open;
@@ -207,6 +208,8 @@ impl LeaderHandler {
             cleared_by_cell,
             ..convert::open(request, &call.site)?
         };
+        let admitted = self.handle.shed_open(&open);
+        admitted.map_err(|error| requests::errors::action_error(&error))?;
         self.handle.view().with(|cell, _| {
             if let Some(config) = cell.state().routing_config() {
                 convert::normalize_attributes(&mut open, config);
@@ -233,7 +236,7 @@ impl LeaderHandler {
         match opened.map_err(localize)? {
             CommandResult::Opened(opened) => {
                 if opened.existing {
-                    self.spawn_reclassify(opened.conversation, opened.sequence);
+                    self.spawn_reclassify(opened.conversation, opened.sequence, None);
                 }
                 Ok(OpenResponse {
                     conversation_id: opened.conversation.to_string(),
@@ -260,7 +263,7 @@ impl LeaderHandler {
             .await?;
         match self.execute(convert::send(request, conversation)?).await? {
             CommandResult::Sent(sent) => {
-                Ok(self.acknowledge_send(request.request_id.clone(), sent))
+                Ok(self.acknowledge_send(request.request_id.clone(), sent, None))
             }
             _ => Err(internal(
                 "sending a message produced an unexpected result type",
@@ -287,8 +290,13 @@ impl LeaderHandler {
 
     /// Builds the acknowledgment for a committed customer message. If it is the first message, also
     /// starts matching it against the rules that choose the conversation's queue.
-    pub(super) fn acknowledge_send(&self, request_id: String, sent: Sent) -> SendResponse {
-        self.spawn_reclassify(sent.conversation, Some(sent.sequence));
+    pub(super) fn acknowledge_send(
+        &self,
+        request_id: String,
+        sent: Sent,
+        confirmed: Option<&QueueConfirmed>,
+    ) -> SendResponse {
+        self.spawn_reclassify(sent.conversation, Some(sent.sequence), confirmed);
         SendResponse {
             request_id,
             conversation_id: sent.conversation.to_string(),

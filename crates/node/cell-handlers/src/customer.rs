@@ -35,6 +35,7 @@ use types::ids::{AgentId, ConversationId, NodeId, Sequence};
 use super::LeaderHandler;
 use super::actions::{CompletedAction, InFlightActions};
 use super::queue_position::PositionUpdate;
+use super::reclassify::QueueConfirmed;
 use super::stream_driver::{Outbox, StreamDriver, StreamHandler, Timer, timer};
 use crate::convert::{self, AuthorCache, StateAt};
 
@@ -80,13 +81,14 @@ pub async fn open(
         last_update: PositionUpdate::default(),
         callback_offered: false,
         position_timer: None,
+        queue_confirmed: QueueConfirmed::default(),
     };
-    leader.spawn_reclassify(id, None);
+    leader.spawn_reclassify(id, None, Some(&handler.queue_confirmed));
     let welcome = customer_message(Response::Welcome(ConversationStreamWelcome {
         conversation: handler.summary(),
         endpoints: Vec::new(),
     }));
-    let actions = InFlightActions::new(leader.handle.clone());
+    let actions = InFlightActions::new(leader.handle.clone()).throttled_by_overload();
     Ok(OpenedStream::new(move |requests| {
         Box::pin(StreamDriver::new(handler, actions, [welcome], requests))
     }))
@@ -109,6 +111,7 @@ struct CustomerStream {
     callback_offered: bool,
     /// The timer for the next queue position check. Set only while the customer is waiting.
     position_timer: Option<Timer>,
+    queue_confirmed: QueueConfirmed,
 }
 
 /// An event that wakes a customer stream.
@@ -210,7 +213,8 @@ impl StreamHandler for CustomerStream {
     fn on_completed(&mut self, (request_id, outcome): CompletedAction<String>, out: &mut Outbox) {
         out.push_back(match outcome {
             Ok(CommandResult::Sent(sent)) => customer_message(Response::Sent(
-                self.leader.acknowledge_send(request_id, sent),
+                self.leader
+                    .acknowledge_send(request_id, sent, Some(&self.queue_confirmed)),
             )),
             Ok(_) => self.refused(
                 request_id,

@@ -333,3 +333,46 @@ async fn listing_by_unknown_queue_or_agent_is_not_found() {
         assert_eq!(refused.expect_err("unknown").reason(), reason);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn overload_refuses_new_conversations_and_slows_customer_streams() {
+    let node = TestCell::start().await;
+    let mut streams = Vec::new();
+    for customer in 0..=actors::OVERLOAD_THRESHOLD / 16 {
+        let name = format!("c{customer}");
+        let opened = open_conversation(&node, &name, &name, "hello").await;
+        let attached = attach(&node, &opened.conversation_id, 0).await;
+        streams.push(attached.expect("attached"));
+    }
+    let mut late = streams.pop().expect("a stream");
+    let settle = || tokio::time::sleep(2 * actors::LINGER);
+    settle().await;
+    node.set_responding(false);
+    for n in 0..16 {
+        for stream in &streams {
+            send_on_stream(stream, &format!("r{n}"), "hello");
+        }
+        settle().await;
+    }
+    let backlog = || node.leader.handle.view().backlog();
+    assert_eq!(backlog(), actors::OVERLOAD_THRESHOLD);
+
+    let open = OpenRequest {
+        request_id: "new".into(),
+        account: "web-cn".into(),
+        customer: "new".into(),
+        ..OpenRequest::default()
+    };
+    let refused = node.call(open).await.expect_err("the cell is overloaded");
+    assert_eq!(refused.reason(), ErrorReason::ResourceExhausted);
+    for id in ["r1", "r2", "r3"] {
+        send_on_stream(&late, id, "hello");
+    }
+    settle().await;
+    assert_eq!(backlog(), actors::OVERLOAD_THRESHOLD + 1);
+    node.set_responding(true);
+    for id in ["r1", "r2", "r3"] {
+        let sent = until!(next_response(&mut late), CustomerResponse::Sent(sent) => sent);
+        assert_eq!(sent.request_id, id);
+    }
+}

@@ -8,6 +8,9 @@
 //! It uses `classify`, `routing_hook` and `last_agent`. The ACD decides what happens to the queue
 //! position.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use acd::command::{Classify, Command, Open};
 use acd::conversation::Conversation;
 use acd::transcript::Item;
@@ -19,13 +22,27 @@ use super::LeaderHandler;
 /// involved, calling the external routing service and reading the archive, have shorter timeouts.
 const CLASSIFY_TIMEOUT_MS: u64 = 5_000;
 
+/// A customer stream's flag that its conversation's first message leaves the queue unchanged. That
+/// result is not logged, so every later message would otherwise compute it again.
+#[derive(Clone, Default)]
+pub(super) struct QueueConfirmed(Arc<AtomicBool>);
+
 impl LeaderHandler {
     /// Starts a background task that routes the conversation by its first message, if that is still
     /// pending.
     ///
     /// `stored` is the sequence number of the message that was just committed. A later message
-    /// starts the task again only if the first attempt has timed out.
-    pub(super) fn spawn_reclassify(&self, id: ConversationId, stored: Option<Sequence>) {
+    /// starts the task again only if the first attempt has timed out, and never once the task has set
+    /// `confirmed`.
+    pub(super) fn spawn_reclassify(
+        &self,
+        id: ConversationId,
+        stored: Option<Sequence>,
+        confirmed: Option<&QueueConfirmed>,
+    ) {
+        if confirmed.is_some_and(|confirmed| confirmed.0.load(Ordering::Relaxed)) {
+            return;
+        }
         let opening = self.handle.view().with(|cell, _| {
             let state = cell.state();
             let found = state.conversation(id)?;
@@ -38,12 +55,17 @@ impl LeaderHandler {
         let Some(open) = opening else {
             return;
         };
-        let leader = self.clone();
-        let task = async move { leader.reclassify(id, open).await };
+        let (leader, confirmed) = (self.clone(), confirmed.cloned().unwrap_or_default());
+        let task = async move { leader.reclassify(id, open, confirmed).await };
         self.handle.env().edge.spawn("sorting", task).detach();
     }
 
-    async fn reclassify(&self, conversation: ConversationId, mut open: Open) {
+    async fn reclassify(
+        &self,
+        conversation: ConversationId,
+        mut open: Open,
+        confirmed: QueueConfirmed,
+    ) {
         open.intake_matches = self.classify(&open).await;
         open.hook_result = self.call_routing_hook(&open).await;
         open.closed = self.out_of_hours(&open, "");
@@ -55,6 +77,7 @@ impl LeaderHandler {
         // If no rule or hook depends on the message, there is no need to log that it was
         // classified.
         if !moves && open.intake_matches.is_none() && self.hook.is_none() {
+            confirmed.0.store(true, Ordering::Relaxed);
             return;
         }
         if moves && open.closed.is_none() {

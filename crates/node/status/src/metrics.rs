@@ -203,6 +203,8 @@ pub fn table() -> Vec<MetricDesc> {
         actors::metrics::MAILBOX_DEPTH,
         actors::metrics::BUSY_RATIO,
         actors::metrics::ACTOR_FAILURES,
+        actors::metrics::BACKLOG,
+        actors::metrics::OPENS_SHED,
         actors::metrics::ALARMS,
         cell_handlers::EWT_PREDICTIONS,
     ];
@@ -444,6 +446,14 @@ impl MetricsCollector {
         let mut failures = page.metric(&actors::metrics::ACTOR_FAILURES);
         for cell in &cells {
             failures.sample(&[&cell.name], cell.view.actor_failures());
+        }
+        let mut backlog = page.metric(&actors::metrics::BACKLOG);
+        for cell in &cells {
+            backlog.sample(&[&cell.name], cell.view.backlog() as u64);
+        }
+        let mut shed = page.metric(&actors::metrics::OPENS_SHED);
+        for cell in &cells {
+            shed.sample(&[&cell.name], cell.view.opens_shed());
         }
         let mut alarms = page.metric(&actors::metrics::ALARMS);
         for cell in &cells {

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::task::Waker;
 
 use acd::event::Event;
 use parking_lot::Mutex;
@@ -75,6 +76,19 @@ pub(crate) struct ActorShared {
 }
 
 impl ActorShared {
+    /// Puts a committed event into the mailbox. Returns the actor's waker if it must be woken.
+    fn deliver(&self, event: Arc<Event>) -> Option<Waker> {
+        let sent = self
+            .mailbox
+            .try_send_without_waking(ActorMessage::Applied(event));
+        sent.unwrap_or_else(|_| {
+            self.missed_events.store(true, Ordering::Release);
+            // If the actor drained its mailbox in the meantime, nothing else would wake it.
+            let _ = self.mailbox.try_send(ActorMessage::Wake);
+            None
+        })
+    }
+
     /// Makes the actor check this node's leadership and quorum status, even if it is waiting for
     /// proposals and not reading its mailbox.
     fn wake(&self) {
@@ -98,6 +112,12 @@ pub(crate) struct Dispatcher {
     generation: AtomicU64,
     /// The number of actor panics since startup.
     pub(crate) panics: AtomicU64,
+    /// The wakers of actors that have received events. The proposer wakes them from their own
+    /// executor, so a batch costs one wake-up across threads, and an actor handles a message's event
+    /// and its acknowledgment together.
+    deferred_wakers: Mutex<Vec<Waker>>,
+    /// Notified when `deferred_wakers` has grown.
+    pub(crate) has_deferred_wakers: Notify,
 }
 
 impl Dispatcher {
@@ -109,6 +129,8 @@ impl Dispatcher {
             serving: watch::Sender::new(ServingState::Inactive { leader: None }),
             generation: AtomicU64::new(0),
             panics: AtomicU64::new(0),
+            deferred_wakers: Mutex::default(),
+            has_deferred_wakers: Notify::new(),
         }
     }
 
@@ -331,23 +353,26 @@ impl Dispatcher {
         if !matches!(self.serving(), ServingState::Active { .. }) {
             return;
         }
+        let mut wakers = Vec::new();
         for event in events {
             let event = Arc::new(event);
             let conversation = event_targets::conversation(&event);
-            if let Some(actor) = conversation.and_then(|id| self.running_actor(id))
-                && actor
-                    .mailbox
-                    .try_send(ActorMessage::Applied(event.clone()))
-                    .is_err()
-            {
-                actor.missed_events.store(true, Ordering::Release);
-                // If the actor drained its mailbox in the meantime, nothing else would wake it.
-                let _ = actor.mailbox.try_send(ActorMessage::Wake);
+            if let Some(actor) = conversation.and_then(|id| self.running_actor(id)) {
+                wakers.extend(actor.deliver(event.clone()));
             }
             let owner = conversation.and_then(|id| owners.owner(id));
             for agent in event_targets::agents(&event, owner) {
                 self.send_to_agent(&agent, &AgentStreamEvent::Event(event.clone()));
             }
         }
+        if !wakers.is_empty() {
+            self.deferred_wakers.lock().append(&mut wakers);
+            self.has_deferred_wakers.notify_one();
+        }
+    }
+
+    /// Removes and returns the wakers of the actors that have received events since the last call.
+    pub(crate) fn take_deferred_wakers(&self) -> std::vec::IntoIter<Waker> {
+        std::mem::take(&mut *self.deferred_wakers.lock()).into_iter()
     }
 }

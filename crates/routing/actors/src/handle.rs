@@ -3,6 +3,7 @@
 //! Every call returns a result that states whether the action was applied, and every queue is
 //! bounded. The leader's background tasks are in `leader`.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use acd::Cell;
@@ -25,11 +26,13 @@ use types::routing_config::VersionedRoutingConfig;
 use crate::action::{ActionState, CellActionFuture, ReplyReceiver};
 use crate::actor::{ActorMessage, activate};
 use crate::archived::{ARCHIVE_READS_MAX, Archives, HISTORY_LOOKUPS_MAX};
+use crate::backlog::OVERLOAD_HOLD_MS;
 use crate::dispatcher::{ActorRef, ServingState};
 use crate::error::{BACKPRESSURE_RETRY_MS, CellActionError};
 use crate::event_targets;
 use crate::leader;
 use crate::leases::LeaseTracker;
+use crate::proposer;
 use crate::rate_limit::CustomerRateLimiter;
 use crate::replica::ReplicaView;
 use crate::stream::{
@@ -80,6 +83,8 @@ pub(crate) struct CellCore {
     pub(crate) leases: Mutex<LeaseTracker>,
     pub(crate) faults: Arc<dyn leader::FaultAttribution>,
     pub(crate) archive: Arc<dyn Archive>,
+    /// The queue of the task that proposes the actors' commands.
+    pub(crate) proposals: mailbox::Sender<proposer::Submission>,
     open_limiter: Mutex<CustomerRateLimiter>,
     direct_permits: tokio::sync::Semaphore,
     /// Rate limits, per conversation, for actions on conversations that are not in memory, such as
@@ -146,7 +151,12 @@ impl CellCore {
             .with(|cell, _| event_targets::customer_rate_limit(cell))
     }
 
-    async fn propose(&self, term: u64, payload: Bytes) -> Result<CommandResult, CellActionError> {
+    /// Proposes an encoded entry and returns the state machine's reply.
+    pub(crate) async fn propose(
+        &self,
+        term: u64,
+        payload: Bytes,
+    ) -> Result<CommandResult, CellActionError> {
         let committed = self.group.propose(term, payload).await?;
         Ok(committed.reply?)
     }
@@ -180,6 +190,7 @@ pub fn start_cell(
     registry: Arc<dyn leader::CellRegistry>,
     voters: Arc<dyn leader::VoterClient>,
 ) -> (CellHandle, Task<()>) {
+    let (proposals, queue) = proposer::queue();
     let core = Arc::new(CellCore {
         env: deps.env,
         group: deps.group,
@@ -187,12 +198,15 @@ pub fn start_cell(
         leases: Mutex::new(LeaseTracker::default()),
         faults: deps.faults,
         archive: deps.archives.store,
+        proposals,
         open_limiter: Mutex::new(CustomerRateLimiter::default()),
         direct_permits: tokio::sync::Semaphore::new(DIRECT_PROPOSALS_MAX),
         archived_limiter: Mutex::new(CustomerRateLimiter::default()),
         archive_permits: tokio::sync::Semaphore::new(ARCHIVE_READS_MAX),
         history_permits: tokio::sync::Semaphore::new(HISTORY_LOOKUPS_MAX),
     });
+    let proposing = proposer::run(core.clone(), queue, deps.stop.clone());
+    core.env.edge.spawn("proposer", proposing).detach();
     let leader_deps = leader::LeaderDeps {
         core: core.clone(),
         routing_config: deps.routing_config,
@@ -450,6 +464,35 @@ impl CellHandle {
                 }))
             }
         }
+    }
+
+    /// Returns true if more commands are waiting to commit than the cell can handle promptly.
+    pub fn is_overloaded(&self) -> bool {
+        let shared = &self.core.view.shared;
+        shared.backlog.is_overloaded(shared.mono_ms())
+    }
+
+    /// Refuses a request that would start a new conversation while the cell is overloaded. A
+    /// customer who has an open conversation is never refused.
+    ///
+    /// # Errors
+    /// Returns `Exhausted` with a retry hint.
+    pub fn shed_open(&self, open: &Open) -> Result<(), CellActionError> {
+        let is_new = |cell: &Cell, _| {
+            let customer = cell.state().customer(&open.account, &open.customer);
+            customer.is_none_or(|customer| customer.open.is_none())
+        };
+        if self.is_overloaded() && self.core.view.with(is_new) {
+            self.core
+                .view
+                .shared
+                .opens_shed
+                .fetch_add(1, Ordering::Relaxed);
+            return Err(CellActionError::Exhausted {
+                retry_after_ms: OVERLOAD_HOLD_MS,
+            });
+        }
+        Ok(())
     }
 
     /// Returns true if the customer's rate limit allows another request to open a conversation.

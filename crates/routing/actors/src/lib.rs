@@ -4,8 +4,9 @@
 //! - `CellReplica` applies committed log entries to the state machine on every replica, and
 //!   `ReplicaView` reads the result.
 //! - `CellHandle` is the entry point for the API. It sends each command to the conversation's
-//!   actor, which preserves order and proposes the command to the Raft group. Commands for archived
-//!   conversations are answered from the archive.
+//!   actor, which preserves order. Commands for archived conversations are answered from the
+//!   archive.
+//! - The proposer appends the actors' commands to the Raft log, and batches messages under load.
 //! - The dispatcher delivers committed events to actors and agent streams.
 //! - The leader loop proposes timer ticks, lease changes, configuration updates and checkpoints.
 //!
@@ -20,6 +21,7 @@ mod action;
 mod actor;
 mod alarms;
 mod archived;
+mod backlog;
 mod clock;
 mod cross_cell;
 mod dispatcher;
@@ -29,6 +31,7 @@ mod handle;
 mod leader;
 mod leases;
 pub mod metrics;
+mod proposer;
 mod rate_limit;
 mod replica;
 mod state_hashes;
@@ -36,10 +39,12 @@ mod stream;
 
 pub use action::CellActionFuture;
 pub use archived::{Archives, EndedPage, EvictableRange, archive_key, archive_position};
+pub use backlog::{BACKLOG_MAX, OVERLOAD_HOLD_MS, OVERLOAD_THRESHOLD};
 pub use clock::CellClock;
 pub use error::CellActionError;
 pub use handle::{CellDeps, CellHandle, start_cell, start_standalone};
 pub use leader::{CellRegistry, ClientEdge, FaultAttribution, ReplicaHashes, VoterClient};
+pub use proposer::{BATCH_MESSAGES_MAX, LINGER};
 pub use replica::{CellReplica, ReplicaView, decode_failure, replica};
 pub use stream::{
     AgentStreamEvent, AgentSubscription, ConversationStreamEvent, ConversationSubscription,

@@ -36,6 +36,22 @@ pub const MAILBOX_DEPTH: MetricDesc = MetricDesc {
     labels: &["cell", "stat"],
 };
 
+/// The number of commands that are waiting to commit.
+pub const BACKLOG: MetricDesc = MetricDesc {
+    name: "antiphon_command_backlog",
+    kind: MetricKind::Gauge,
+    help: "Messages and other conversation commands that the cell's leader has accepted but not yet \
+     committed. From 2,048, the cell is overloaded and refuses new conversations.",
+    labels: &["cell"],
+};
+/// The number of new conversations that were refused because of overload.
+pub const OPENS_SHED: MetricDesc = MetricDesc {
+    name: "antiphon_overload_refusals_total",
+    kind: MetricKind::Counter,
+    help: "New conversations that were refused because the cell was overloaded.",
+    labels: &["cell"],
+};
+
 /// The number of alarms that need an operator's attention.
 pub const ALARMS: MetricDesc = MetricDesc {
     name: "antiphon_alarms_total",

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use acd::Cell;
 use acd::checkpoint::{ChainHashes, Checkpoint, Digest};
@@ -27,6 +28,7 @@ use types::ids::{AgentId, CellId, CellTime, ConversationId, LogIndex};
 use types::routing_config::VersionedRoutingConfig;
 
 use crate::alarms::Alarms;
+use crate::backlog::Backlog;
 use crate::clock::CellClock;
 use crate::dispatcher::{Dispatcher, ServingState};
 use crate::leader::ReplicaHashes;
@@ -58,6 +60,10 @@ pub(crate) struct ReplicaShared {
     pub(crate) alarms: Alarms,
     /// Cells that do not respond to the local leader, with the duration in milliseconds.
     pub(crate) unreachable_cells: Mutex<BTreeMap<CellId, u64>>,
+    /// The actors' commands that are waiting to commit.
+    pub(crate) backlog: Backlog,
+    /// The number of new conversations that were refused because of overload.
+    pub(crate) opens_shed: AtomicU64,
     state_hashes: Mutex<StateHashes>,
     /// The most recent commands whose log entries an operator skipped because they halted the
     /// replicas. Their senders retry them, and a retry would halt every replica again unless it is
@@ -67,7 +73,7 @@ pub(crate) struct ReplicaShared {
 }
 
 /// Maximum number of commands to remember that an operator skipped because they halted the
-/// replicas. Each is at most 64 KiB, and each required manual intervention.
+/// replicas. Each is at most 128 KiB, and each required manual intervention.
 const SKIPPED_COMMANDS_MAX: usize = 16;
 
 impl ReplicaShared {
@@ -75,7 +81,11 @@ impl ReplicaShared {
     /// the replicas, if any.
     pub(crate) fn skipped_commands(&self, command: &Command) -> Option<LogIndex> {
         let skipped = self.skipped_commands.lock();
-        let mut same = skipped.iter().filter(|(_, known)| known == command);
+        let mut same = skipped.iter().filter(|(_, known)| match (known, command) {
+            // Any message in a batch may have caused the halt.
+            (Command::SendBatch(sends), Command::Send(send)) => sends.contains(send),
+            _ => known == command,
+        });
         same.next().map(|(index, _)| *index)
     }
 
@@ -232,12 +242,19 @@ impl ReplicaView {
         self.shared.dispatcher.mailbox_stats()
     }
 
+    /// Returns the number of conversation commands that are waiting to commit.
+    pub fn backlog(&self) -> usize {
+        self.shared.backlog.commands()
+    }
+
+    /// Returns the number of new conversations refused because of overload since startup.
+    pub fn opens_shed(&self) -> u64 {
+        self.shared.opens_shed.load(Ordering::Relaxed)
+    }
+
     /// Returns the number of actor panics since startup.
     pub fn actor_failures(&self) -> u64 {
-        self.shared
-            .dispatcher
-            .panics
-            .load(std::sync::atomic::Ordering::Relaxed)
+        self.shared.dispatcher.panics.load(Ordering::Relaxed)
     }
 }
 
@@ -252,6 +269,8 @@ pub fn replica(cell: CellId) -> (CellReplica, ReplicaView) {
         checkpoint_alarm: Mutex::new(None),
         alarms: Alarms::default(),
         unreachable_cells: Mutex::default(),
+        backlog: Backlog::default(),
+        opens_shed: AtomicU64::new(0),
         state_hashes: Mutex::default(),
         skipped_commands: Mutex::default(),
         started: Instant::now(),
@@ -496,5 +515,36 @@ struct SnapshotChunks(codec::snapshot::CellChunks);
 impl SnapshotView for SnapshotChunks {
     fn next_chunk(&mut self) -> Option<Vec<u8>> {
         self.0.next()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use acd::command::{Actor, Entry, Send};
+    use types::ids::{Body, RequestId};
+
+    use super::*;
+
+    #[test]
+    fn every_message_of_a_skipped_batch_is_remembered() {
+        let send = |id| Send {
+            conversation: "c1-7".parse().expect("well formed"),
+            request_id: RequestId::new(id).expect("well formed"),
+            author: Actor::Customer,
+            body: Body::plaintext("hello"),
+            sent_ms: 0,
+            instance: None,
+        };
+        let entry = Entry {
+            at: CellTime(1),
+            wall_ms: 1,
+            command: Command::SendBatch(vec![send("a"), send("b")]),
+            txn: None,
+        };
+        let (mut replica, view) = replica(CellId(1));
+        let at = LogPosition { index: 9, term: 1 };
+        replica.on_skipped(at, &codec::cell::encode_entry(&entry));
+        let skipped = |id| view.shared.skipped_commands(&Command::Send(send(id)));
+        assert_eq!((skipped("b"), skipped("c")), (Some(LogIndex(9)), None));
     }
 }

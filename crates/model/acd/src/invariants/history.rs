@@ -191,6 +191,7 @@ fn label(command: &Command) -> &'static str {
         Command::Open(_) => "open",
         Command::Classify(_) => "classify",
         Command::Send(_) => "send",
+        Command::SendBatch(_) => "send batch",
         Command::CustomerPresence(_) => "customer presence",
         Command::Close(_) => "close",
         Command::Rate(_) => "rate",

@@ -54,6 +54,7 @@ fn command(stored: &Stored) -> DecodeResult<Command> {
         Stored::Open(cmd) => Command::Open(open(cmd)?),
         Stored::Classify(cmd) => Command::Classify(classify(cmd)?),
         Stored::Send(cmd) => Command::Send(send(cmd)?),
+        Stored::SendBatch(cmd) => Command::SendBatch(send_batch(cmd)?),
         Stored::CustomerPresence(seen) => Command::CustomerPresence(customer_presence(seen)?),
         Stored::Close(cmd) => Command::Close(close(cmd)?),
         Stored::Rate(cmd) => Command::Rate(rate(cmd)?),
@@ -65,9 +66,7 @@ fn command(stored: &Stored) -> DecodeResult<Command> {
         Stored::LogOut(cmd) => Command::LogOut(log_out(cmd)?),
         Stored::SetStatus(cmd) => Command::SetStatus(set_status(cmd)?),
         Stored::SetNextStatus(cmd) => Command::SetNextStatus(set_status(cmd)?),
-        Stored::ReassignAgent(action) => {
-            Command::ReassignAgent(assignment::reassign_agent(action)?)
-        }
+        Stored::ReassignAgent(cmd) => Command::ReassignAgent(assignment::reassign_agent(cmd)?),
         Stored::Lease(changed) => Command::Lease(lease(changed)?),
         Stored::OfferShown(shown) => Command::AckOffer(offer_ref(Some(shown))?),
         Stored::Accept(cmd) => Command::Accept(accept(cmd)?),
@@ -283,6 +282,14 @@ fn send(stored: &pb::Send) -> DecodeResult<Send> {
         sent_ms: stored.sent_ms,
         instance: instance(stored.instance.as_ref())?,
     })
+}
+
+fn send_batch(stored: &pb::SendBatch) -> DecodeResult<Vec<Send>> {
+    let mut sends = Vec::with_capacity(stored.sends.len());
+    for stored in &stored.sends {
+        sends.push(send(stored)?);
+    }
+    Ok(sends)
 }
 
 fn customer_presence(stored: &pb::CustomerPresence) -> DecodeResult<CustomerPresence> {

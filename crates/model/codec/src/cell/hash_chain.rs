@@ -21,6 +21,7 @@ use acd::checkpoint::Digest;
 use acd::command::Entry;
 use acd::event::Event;
 use acd::refusal::Refusal;
+use acd::reply::CommandResult;
 use acd::{Applied, Cell};
 use prost::Message as _;
 use serde::Serialize;
@@ -29,8 +30,8 @@ use types::ids::LogIndex;
 use crate::routing_config::routing_config_to_wire;
 
 /// Maximum buffer capacity retained between entries, in bytes. Most entries need less than 1 KiB,
-/// and one that moves 1,000 conversations needs about 16 KiB.
-const RETAINED_BUFFER_BYTES: usize = 64 * 1_024;
+/// and a full batch of messages needs about 100 KiB.
+const RETAINED_BUFFER_BYTES: usize = 256 * 1_024;
 
 /// Applies entries to a cell and advances the running hash of its replies and events, which
 /// replicas compare to detect divergence. Holds only a reusable buffer.
@@ -62,6 +63,11 @@ impl HashChainApplier {
         self.bytes.clear();
         let reply = applied.reply.as_ref().map_err(refusal_code);
         self.append(&(before, index, reply, &applied.events, records));
+        if let Ok(CommandResult::Batch(replies)) = &applied.reply {
+            for reply in replies {
+                self.append(&reply.as_ref().map_err(refusal_code));
+            }
+        }
         for event in &applied.events {
             if let Event::RoutingConfigActivated { config } = event {
                 let content = routing_config_to_wire(&config.config).encode_to_vec();

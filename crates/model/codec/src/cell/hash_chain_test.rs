@@ -153,3 +153,22 @@ fn chain_hash_of_known_log_is_stable() {
         "ba835e898f3d02805f5b6679978fbe26"
     );
 }
+
+#[test]
+fn refusals_inside_a_batch_change_the_hash() {
+    let hash = |count| {
+        let refused = Send {
+            conversation: "c1-77".parse().expect("well formed"),
+            request_id: RequestId::new("r").expect("well formed"),
+            author: Actor::Customer,
+            body: Body::plaintext("hello"),
+            sent_ms: 0,
+            instance: None,
+        };
+        let mut chained = ChainedCell::new();
+        let events = chained.apply(Command::SendBatch(vec![refused; count]));
+        assert!(events.is_empty());
+        chained.chain()
+    };
+    assert_ne!(hash(1), hash(2));
+}

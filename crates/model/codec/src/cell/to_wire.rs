@@ -52,6 +52,7 @@ fn command(command: &Command) -> Stored {
         Command::Open(cmd) => Stored::Open(open(cmd)),
         Command::Classify(cmd) => Stored::Classify(classify(cmd)),
         Command::Send(cmd) => Stored::Send(send(cmd)),
+        Command::SendBatch(sends) => Stored::SendBatch(send_batch(sends)),
         Command::CustomerPresence(cmd) => Stored::CustomerPresence(customer_presence(cmd)),
         Command::Close(cmd) => Stored::Close(close(cmd)),
         Command::Rate(cmd) => Stored::Rate(rate(cmd)),
@@ -230,6 +231,12 @@ fn send(send: &Send) -> pb::Send {
         body: Some(body_to_wire(&send.body)),
         sent_ms: send.sent_ms,
         instance: send.instance.as_ref().map(instance_to_wire),
+    }
+}
+
+fn send_batch(sends: &[Send]) -> pb::SendBatch {
+    pb::SendBatch {
+        sends: sends.iter().map(send).collect(),
     }
 }
 

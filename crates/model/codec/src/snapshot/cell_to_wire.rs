@@ -334,8 +334,11 @@ pub(crate) fn idempotency_record(row: &IdempotencyRecord) -> pb::IdempotencyReco
 pub(crate) fn command_result(command_result: &CommandResult) -> pb::idempotency_record::Done {
     use pb::idempotency_record::Done as Stored;
     match command_result {
-        // The record store keeps the results of transactions itself.
-        CommandResult::Nothing | CommandResult::Txn(_) => Stored::Nothing(pb::DoneNothing {}),
+        // The record store keeps the results of transactions itself. A batch has no request ID, so
+        // its result is never stored.
+        CommandResult::Nothing | CommandResult::Txn(_) | CommandResult::Batch(_) => {
+            Stored::Nothing(pb::DoneNothing {})
+        }
         CommandResult::Opened(opened) => Stored::Opened(pb::DoneOpened {
             conversation: Some(conversation_to_wire(opened.conversation)),
             queue: opened.queue.to_string(),

@@ -3,43 +3,41 @@
 //! Every request taken from the mailbox gets a reply, even if the actor is passivated or the node
 //! loses leadership. The synchronous decision logic is in `step` and in the state machine.
 
-use std::future::poll_fn;
+use std::future::{Ready, ready};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::Poll;
 use std::time::Duration;
 
 use acd::command::{Actor, Command, CustomerPresence};
 use acd::event::Event;
 use acd::refusal::Refusal;
-use acd::reply::{CommandResult, Reply};
-use bytes::Bytes;
-use futures::FutureExt;
-use futures::future::BoxFuture;
+use acd::reply::CommandResult;
+use futures::future::{self, Join};
 use futures::stream::{FuturesUnordered, StreamExt};
 use mutants::mutant;
 use platform::trace::TraceContext;
 use platform::{mailbox, supervise};
-use ports::{Committed, ProposeError};
 use tokio::sync::Notify;
 use tokio::time::{Instant, Sleep, sleep};
 use types::ids::{ConversationId, Sequence};
 
 use super::step::{AttachOptions, PresenceTracker, Streams};
 use super::{ActorMessage, IDLE_MS, MAILBOX_MAX, PROPOSALS_MAX, ReplySender};
+use crate::action::CellActionFuture;
 use crate::dispatcher::{ActorRef, ActorShared, ServingState};
 use crate::error::{BACKPRESSURE_RETRY_MS, CellActionError};
 use crate::event_targets;
 use crate::handle::CellCore;
 use crate::leader::ClientEdge;
+use crate::proposer::{self, Proposal};
 use crate::stream::{
     AgentStreamEvent, ConversationStreamEvent, ConversationSubscription, DetachGuard,
     IndicatorSender, StreamEndReason, SubscriptionGuard,
 };
 
-type Outcome = Result<Committed<Reply>, ProposeError>;
-type Proposal = BoxFuture<'static, (ProposalOrigin, Outcome)>;
+type Outcome = Result<CommandResult, CellActionError>;
+type PendingProposal = Join<Ready<ProposalOrigin>, CellActionFuture>;
 
 /// Delay before retrying a failed proposal that records the customer as connected or disconnected.
 const PRESENCE_RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -60,9 +58,7 @@ struct ConversationActor {
     generation: u64,
     streams: Streams,
     presence: PresenceTracker,
-    proposals: FuturesUnordered<Proposal>,
-    /// True if `proposals` contains a proposal that has not been polled yet.
-    has_unpolled_proposal: bool,
+    proposals: FuturesUnordered<PendingProposal>,
     /// True if the conversation just ended and the idle timeout that stops this actor has not been
     /// shortened yet.
     ended: bool,
@@ -90,7 +86,6 @@ pub(crate) fn activate(core: &Arc<CellCore>, id: ConversationId, term: u64) -> A
         streams: Streams::new(core.view.shared.mono_ms()),
         presence: PresenceTracker::default(),
         proposals: FuturesUnordered::new(),
-        has_unpolled_proposal: false,
         ended: false,
         serving: ServingState::Active {
             term,
@@ -119,19 +114,19 @@ pub(crate) fn activate(core: &Arc<CellCore>, id: ConversationId, term: u64) -> A
 /// reconnect. Called after an actor panics, because its streams have ended and no other actor knows
 /// about them.
 fn propose_customer_disconnected(core: &Arc<CellCore>, conversation: ConversationId, term: u64) {
-    let payload = core.stamp(Command::CustomerPresence(CustomerPresence {
+    let command = Command::CustomerPresence(CustomerPresence {
         conversation,
         attached: false,
         our_fault: true,
-    }));
-    let group = core.group.clone();
-    core.env
-        .edge
-        .spawn("conversation-gone", async move {
-            // If this fails, the next leader's presence sweep corrects the state.
-            let _ = group.propose(term, payload).await;
-        })
-        .detach();
+    });
+    let proposal = Proposal {
+        term,
+        command,
+        txn: None,
+        trace: None,
+    };
+    // If this fails, the next leader's presence sweep corrects the state.
+    drop(proposer::submit(core, proposal));
 }
 
 enum Wake {
@@ -166,7 +161,6 @@ impl ConversationActor {
             }
             self.catch_up_streams();
             self.reconcile_presence();
-            retry_presence |= self.start_proposals().await;
             let ended = std::mem::take(&mut self.ended);
             let wake_within = match retry_presence {
                 true => Some(PRESENCE_RETRY_DELAY),
@@ -318,29 +312,24 @@ impl ConversationActor {
                 return;
             }
         }
-        let payload = self.core.stamp_request(command, txn, trace.as_deref());
-        self.propose(payload, ProposalOrigin::Caller(answer));
+        self.propose(command, txn, trace, ProposalOrigin::Caller(answer));
     }
 
-    fn propose(&mut self, payload: Bytes, origin: ProposalOrigin) {
-        let group = self.core.group.clone();
-        let term = self.term;
-        self.has_unpolled_proposal = true;
-        self.proposals
-            .push(async move { (origin, group.propose(term, payload).await) }.boxed());
-    }
-
-    /// Polls new proposals once so that they enter the log in submission order.
-    async fn start_proposals(&mut self) -> bool {
-        if !std::mem::take(&mut self.has_unpolled_proposal) {
-            return false;
-        }
-        let ready = poll_fn(|context| match self.proposals.poll_next_unpin(context) {
-            Poll::Ready(done) => Poll::Ready(done),
-            Poll::Pending => Poll::Ready(None),
-        })
-        .await;
-        ready.is_some_and(|(origin, outcome)| self.on_proposal_done(origin, outcome))
+    fn propose(
+        &mut self,
+        command: Command,
+        txn: Option<Arc<records::Txn>>,
+        trace: Option<Box<TraceContext>>,
+        origin: ProposalOrigin,
+    ) {
+        let proposal = Proposal {
+            term: self.term,
+            command,
+            txn,
+            trace,
+        };
+        let outcome = proposer::submit(&self.core, proposal);
+        self.proposals.push(future::join(ready(origin), outcome));
     }
 
     /// Delivers a proposal's outcome. Returns true if a proposal to record the customer as
@@ -348,7 +337,9 @@ impl ConversationActor {
     fn on_proposal_done(&mut self, origin: ProposalOrigin, outcome: Outcome) -> bool {
         match origin {
             ProposalOrigin::Caller(answer) => {
-                send_reply(answer, outcome);
+                // Sending fails if the caller's deadline has passed. The outcome is still recorded
+                // in the log.
+                let _ = answer.send(outcome);
                 false
             }
             ProposalOrigin::Presence => {
@@ -389,8 +380,7 @@ impl ConversationActor {
             attached: presence.attached,
             our_fault: presence.our_fault,
         });
-        let payload = self.core.stamp(command);
-        self.propose(payload, ProposalOrigin::Presence);
+        self.propose(command, None, None, ProposalOrigin::Presence);
     }
 
     /// Returns true if the edge of the customer's most recent stream is unreachable.
@@ -583,15 +573,6 @@ impl ConversationActor {
             self.on_proposal_done(origin, outcome);
         }
     }
-}
-
-fn send_reply(answer: ReplySender<CommandResult>, outcome: Outcome) {
-    let reply = match outcome {
-        Ok(committed) => committed.reply.map_err(CellActionError::Refused),
-        Err(error) => Err(error.into()),
-    };
-    // Sending fails if the caller's deadline has passed. The outcome is still recorded in the log.
-    let _ = answer.send(reply);
 }
 
 /// Returns true if the command counts against the customer's rate limit.

@@ -542,3 +542,35 @@ fn a_cursor_ahead_of_the_transcript_is_refused() {
     );
     assert_eq!(found.items_after(Sequence(1), 10).len(), 1);
 }
+
+#[test]
+fn batch_has_the_same_effect_as_separate_messages() {
+    let run = |is_batched: bool| {
+        let mut acd = TestAcd::new();
+        let raise = Command::RaiseVersion(types::version::BATCHING_VERSION);
+        acd.submit(raise).unwrap();
+        acd.log_in("ana");
+        let id = acd.open_and_accept("zoe");
+        acd.hold(id).unwrap();
+        // The agent's first reply is refused, because only the customer's message ends the hold.
+        let owner = acd.owner_actor(id);
+        let mut sends = vec![
+            acd.send_command(id, owner.clone(), "too early"),
+            acd.send_command(id, Actor::Customer, "back"),
+            acd.send_command(id, Actor::Customer, "again"),
+            acd.send_command(id, owner, "welcome"),
+        ];
+        sends.push(sends[1].clone());
+        let result = match is_batched {
+            true => acd.submit(Command::SendBatch(sends)).unwrap(),
+            false => {
+                let replies = sends.into_iter().map(|it| acd.submit(Command::Send(it)));
+                acd::reply::CommandResult::Batch(replies.collect())
+            }
+        };
+        (result, acd.texts(id), acd.phase(id).clone())
+    };
+    let batched = run(true);
+    assert_eq!(batched.1, ["hello", "back", "again", "welcome"]);
+    assert_eq!(batched, run(false));
+}
