@@ -444,6 +444,7 @@ mod tests {
         let params = RunParams::draw(&RunOptions {
             seed: 3,
             hours: 0.1,
+            sites: None,
         });
         let checker = Checker::new(Trace::default());
         let mut world = World::new(3, 1, 1 << 16, Trace::default());

@@ -43,7 +43,9 @@ pub use readers::read_everything;
 pub use routing_config::{RoutingParams, agent_name, render_routing_config};
 
 /// Site names, by site index.
-pub const SITES: [&str; 5] = ["sha", "fra", "iad", "gru", "syd"];
+pub const SITES: [&str; 10] = [
+    "sha", "fra", "iad", "gru", "syd", "sin", "nrt", "bom", "jnb", "lhr",
+];
 /// Upper bound on the mean pause between client actions at the end of a run, while open
 /// conversations are finished, in milliseconds.
 const WIND_DOWN_PACE_MS_MAX: u64 = 20_000;

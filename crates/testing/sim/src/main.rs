@@ -35,6 +35,10 @@ struct Args {
     /// more select a night workload with little traffic and infrequent faults.
     #[arg(long, default_value_t = 0.25)]
     hours: f64,
+    /// Number of sites, from 3 to 10, each with its own cell, customers and agents. By default, the
+    /// seed determines the sites and cells.
+    #[arg(long, value_parser = clap::value_parser!(u8).range(3..=10))]
+    sites: Option<u8>,
     /// Comma-separated fault names to inject, or `all` or `none`.
     #[arg(long, default_value = "all")]
     faults: String,
@@ -95,6 +99,7 @@ fn main() -> anyhow::Result<ExitCode> {
     let options = RunOptions {
         seed,
         hours: args.hours,
+        sites: args.sites.map(usize::from),
     };
     let params = RunParams::draw(&options);
     println!("{params}");
@@ -122,7 +127,7 @@ fn main() -> anyhow::Result<ExitCode> {
         checker.history(|history| history.write(&mut file))?;
         file.flush()?;
     }
-    print_report(&report, took);
+    print_report(&params, &report, took);
     if args.log.is_some() {
         println!("logged {}", trace.log_hash());
     }
@@ -220,8 +225,10 @@ fn replay_command(args: &Args, seed: u64) -> String {
         .mutant
         .map(|mutant| (" --features mutants", format!(" --mutant {mutant}")));
     let (features, mutant) = mutant_args.unwrap_or_default();
+    let sites = args.sites.map(|sites| format!(" --sites {sites}"));
     format!(
-        "cargo run{profile} -p sim{features} -- --seed {seed} --hours {} --faults {}{}{mutant}",
+        "cargo run{profile} -p sim{features} -- --seed {seed}{} --hours {} --faults {}{}{mutant}",
+        sites.unwrap_or_default(),
         args.hours,
         args.faults,
         only.unwrap_or_default()
@@ -284,6 +291,9 @@ fn run_shrink(args: &Args, seed: u64, schedule: &[Fault]) -> anyhow::Result<Exit
 fn child_args(args: &Args, seed: u64, numbers: &[usize]) -> Vec<String> {
     let (seed, hours) = (seed.to_string(), args.hours.to_string());
     let mut argv = vec!["--seed".to_owned(), seed, "--hours".to_owned(), hours];
+    if let Some(sites) = args.sites {
+        argv.extend(["--sites".to_owned(), sites.to_string()]);
+    }
     if let Some(mutant) = args.mutant {
         argv.extend(["--mutant".to_owned(), mutant.to_string()]);
     }
@@ -326,7 +336,7 @@ fn parse_kinds(requested: &str) -> anyhow::Result<Vec<FaultKind>> {
     }
 }
 
-fn print_report(report: &RunReport, took_s: f64) {
+fn print_report(params: &RunParams, report: &RunReport, took_s: f64) {
     let s = report.ran_ms as f64 / 1_000.0;
     let per_hour = |count: u64| count as f64 * 3_600.0 / s.max(0.001);
     println!(
@@ -338,6 +348,14 @@ fn print_report(report: &RunReport, took_s: f64) {
         per_hour(report.elections),
         report.conversations,
         report.messages
+    );
+    println!(
+        "cluster: {} sites, {} nodes, {} cells, {} remote agent requests, {} remote agents reserved",
+        params.sites.len(),
+        params.nodes(),
+        report.cells,
+        report.cross_cell.requests,
+        report.cross_cell.reservations
     );
     let [done, refused, unknown] = report.calls;
     println!("calls: {done} succeeded, {refused} refused, {unknown} unknown");
@@ -421,6 +439,13 @@ mod tests {
         assert_eq!(output_args(&Args::parse_from(argv)), requested);
         let plain = Args::parse_from(["sim", "--seed", "7", "--shrink"]);
         assert!(output_args(&plain).is_empty());
+    }
+
+    #[test]
+    fn replayed_and_minimized_runs_keep_the_number_of_sites() {
+        let args = Args::parse_from(["sim", "--seed", "7", "--sites", "10"]);
+        assert!(replay_command(&args, 7).contains(" --seed 7 --sites 10 "));
+        assert!(child_args(&args, 7, &[]).join(" ").contains(" --sites 10 "));
     }
 
     #[test]

@@ -36,6 +36,8 @@ pub struct RunOptions {
     pub seed: u64,
     /// Length of the fault phase, in simulated hours.
     pub hours: f64,
+    /// Overrides the number of sites. Every site then has its own cell and agents.
+    pub sites: Option<usize>,
 }
 
 /// The parameters of one run.
@@ -50,6 +52,8 @@ pub struct RunParams {
     /// If true, all sites share one cell. Otherwise each site has its own, and conversations are
     /// routed across cells.
     pub one_cell: bool,
+    /// Number of cells that must be running before the workload and the faults start.
+    pub initial_cells: usize,
     /// A site with no agents logged in, whose customers must be served by other sites.
     pub unstaffed: Option<usize>,
     /// If true, the last node joins after the cluster has bootstrapped.
@@ -90,7 +94,7 @@ pub struct RunParams {
 }
 
 impl RunParams {
-    /// Derives the parameters from the seed and run length in `options`.
+    /// Derives the parameters from `options`.
     #[must_use]
     pub fn draw(options: &RunOptions) -> Self {
         let independent = |salt: u64| Random::from_seed(options.seed ^ salt);
@@ -98,10 +102,8 @@ impl RunParams {
         let between = |min: u64, max: u64| min + random.below(max - min + 1);
         let night = options.hours >= NIGHT_HOURS;
         let far = random.below(4) == 0 || night;
-        let sites = between(3, 4 + u64::from(random.below(4) == 0)) as usize;
-        let sites = Vec::from_iter((0..sites).map(|_| 1 + usize::from(random.below(4) == 0)));
-        // A cluster needs three sites to bootstrap, so only an additional node can join late.
-        let spare = sites.len() > 3 || sites.last().is_some_and(|nodes| *nodes > 1);
+        let is_drawn = options.sites.is_none();
+        let (sites, spare) = draw_sites(&random, options.sites);
         // Contact centers are quiet most of the time. Quiet runs exercise idling and timeouts.
         let quiet = random.below(3) == 0 || night;
         let snapshot_log_mib = u32::from(random.below(3) == 0);
@@ -109,7 +111,7 @@ impl RunParams {
         let nodes = sites.iter().sum();
         let clock_offsets_ms = draw_clock_errors(options.seed ^ 0xc10c, nodes, CLOCK_OFFSET_MS_MAX);
         let drifts_ppm = draw_clock_errors(options.seed ^ 0xd41f, nodes, DRIFT_PPM_MAX);
-        let one_cell = independent(0xce11).below(2) == 0;
+        let one_cell = is_drawn && independent(0xce11).below(2) == 0;
         let closed = independent(0xab5e).below(2 * sites.len() as u64);
         let is_crowded = !night && independent(0xc40d).below(CROWDED_ONE_IN) == 0;
         let unstaffed = Some(closed as usize).filter(|site| !one_cell && *site < sites.len());
@@ -122,7 +124,8 @@ impl RunParams {
             fault_phase_ms: (options.hours * HOUR_MS) as u64,
             sites,
             one_cell,
-            unstaffed,
+            initial_cells: options.sites.unwrap_or(0),
+            unstaffed: unstaffed.filter(|_| is_drawn),
             joins_late: spare && random.below(2) == 0,
             tick_ms: match (quiet, far) {
                 _ if night => between(10, 25),
@@ -168,6 +171,17 @@ impl RunParams {
     pub fn nodes(&self) -> usize {
         self.sites.iter().sum()
     }
+}
+
+/// Returns the number of nodes in each site, and whether the last node may join late.
+fn draw_sites(random: &Random, requested: Option<usize>) -> (Vec<usize>, bool) {
+    let choices = 2 + u64::from(random.below(4) == 0);
+    let count = requested.unwrap_or(3 + random.below(choices) as usize);
+    let sites = Vec::from_iter((0..count).map(|_| 1 + usize::from(random.below(4) == 0)));
+    // A cluster needs three sites to bootstrap, so only an additional node can join late.
+    // Requested sites are all present from the start.
+    let spare = count > requested.unwrap_or(3) || sites.last().is_some_and(|nodes| *nodes > 1);
+    (sites, spare)
 }
 
 /// Returns a clock error for each node. All are zero for half of the seeds, and otherwise each is
@@ -223,13 +237,35 @@ mod tests {
     const MATCHES_MAX: usize = 64;
 
     fn params_for(seed: u64) -> RunParams {
-        RunParams::draw(&RunOptions { seed, hours: 0.1 })
+        RunParams::draw(&RunOptions {
+            seed,
+            hours: 0.1,
+            sites: None,
+        })
+    }
+
+    #[test]
+    fn requested_sites_all_have_a_cell_and_agents_from_the_start() {
+        for seed in 1..=40 {
+            let params = RunParams::draw(&RunOptions {
+                seed,
+                hours: 0.1,
+                sites: Some(10),
+            });
+            assert_eq!(params.sites.len(), 10);
+            assert!(!params.one_cell && params.unstaffed.is_none(), "{params}");
+            assert!(!params.joins_late || params.sites[9] > 1, "{params}");
+        }
     }
 
     #[test]
     fn long_run_has_little_traffic_and_infrequent_faults() {
         for seed in 1..=40 {
-            let night = RunParams::draw(&RunOptions { seed, hours: 4.0 });
+            let night = RunParams::draw(&RunOptions {
+                seed,
+                hours: 4.0,
+                sites: None,
+            });
             assert!(
                 night.pace_ms >= 20_000 && night.fault_every_ms >= 40_000,
                 "{night}"

@@ -13,6 +13,7 @@ use platform::memory::{MemoryDisk, Unsynced};
 use types::ids::{CellId, ConversationId};
 
 use crate::checker::conversation::HistoryReport;
+use crate::checker::groups::CrossCellTraffic;
 use crate::checker::history::Outcome;
 use crate::checker::{Checker, ViolationReport};
 use crate::cluster::{Cluster, ExitReason, check_fatal_error};
@@ -70,6 +71,10 @@ pub struct RunReport {
     pub entries: u64,
     /// Number of terms that had a leader.
     pub elections: u64,
+    /// Number of running cells.
+    pub cells: usize,
+    /// Routing traffic between cells.
+    pub cross_cell: CrossCellTraffic,
     /// Number of faults injected, by kind.
     pub faults: BTreeMap<FaultKind, u64>,
     /// Number of processes that exited by themselves, by reason.
@@ -231,7 +236,11 @@ impl Simulation {
         for index in &first {
             self.cluster.start(&mut self.world, *index, &self.params);
         }
-        let is_bootstrapped = |run: &Self| first.iter().all(|index| run.cluster.is_ready(*index));
+        let is_bootstrapped = |run: &Self| {
+            first.iter().all(|index| run.cluster.is_ready(*index))
+                && run.checker.groups(|groups| groups.running_cell_count())
+                    >= run.params.initial_cells
+        };
         self.run_until(
             BOOTSTRAP_TIMEOUT_MS,
             "the cluster bootstraps",
@@ -610,6 +619,8 @@ impl Simulation {
             ran_ms,
             entries: checker.groups(|groups| groups.entries()),
             elections: checker.groups(|groups| groups.elections()),
+            cells: checker.groups(|groups| groups.running_cell_count()),
+            cross_cell: checker.groups(|groups| groups.cross_cell),
             faults: self.faults.counts.clone(),
             exits: self.exits.clone(),
             conversations: checker.guarantees(|guarantees| guarantees.conversations().len()),
@@ -644,6 +655,7 @@ mod tests {
             ..RunParams::draw(&RunOptions {
                 seed: 1,
                 hours: 0.1,
+                sites: None,
             })
         };
         let coverage = |messages, planned, injected: Option<FaultKind>| {

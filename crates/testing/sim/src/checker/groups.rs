@@ -61,6 +61,29 @@ pub struct GroupChecker {
     missing_reservations: MissingReservations,
     /// IDs of all messages that were stored in a conversation.
     messages: BTreeSet<String>,
+    /// Routing traffic between cells so far.
+    pub cross_cell: CrossCellTraffic,
+}
+
+/// Counts the routing traffic between cells, as logged by the requesting cells.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct CrossCellTraffic {
+    /// Number of requests for an agent of another cell.
+    pub requests: u64,
+    /// Number of agents that other cells reserved in response.
+    pub reservations: u64,
+}
+
+impl CrossCellTraffic {
+    fn record_events(&mut self, events: &[Event]) {
+        for event in events {
+            match event {
+                Event::RemoteRequestStarted { .. } => self.requests += 1,
+                Event::RemoteAgentReserved { .. } => self.reservations += 1,
+                _ => {}
+            }
+        }
+    }
 }
 
 /// Statistics from several cells, as returned to a client in one response.
@@ -289,6 +312,7 @@ impl GroupChecker {
         record: &LogRecord,
         chain: Option<ChainHash>,
     ) -> Result<bool, ViolationReport> {
+        let mut cross_cell = self.cross_cell;
         let tracker = self.group_mut(group);
         let index = record.index;
         let entry = EntryFingerprint {
@@ -327,11 +351,13 @@ impl GroupChecker {
                     sound = no_panics::check(&applied.events);
                     stored.extend(messages(&applied.events));
                     tracker.open_requests.record_events(&applied.events);
+                    cross_cell.record_events(&applied.events);
                 });
         let shown = tracker
             .record_state()
             .and_then(|()| tracker.check_remote_requests());
         self.messages.extend(stored);
+        self.cross_cell = cross_cell;
         match taken {
             Ok(()) => sound
                 .and(shown)
@@ -460,6 +486,11 @@ impl GroupChecker {
         cells
             .map(|(group, cell)| (group, cell.applied().0))
             .collect()
+    }
+
+    /// Returns the number of running cells according to the control group's log.
+    pub fn running_cell_count(&self) -> usize {
+        self.running_cells.0.len()
     }
 
     fn refresh_running_cells(&mut self) {

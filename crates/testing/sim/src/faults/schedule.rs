@@ -286,6 +286,7 @@ mod tests {
         let params = RunParams::draw(&RunOptions {
             seed: 3,
             hours: 10.0,
+            sites: None,
         });
         let frozen = schedule(&params, &[FaultKind::Freeze]);
         let brief = |fault: &&Fault| (FREEZE_MS.0..FREEZE_MS.1).contains(&fault.duration_ms);
@@ -300,6 +301,7 @@ mod tests {
         let params = RunParams::draw(&RunOptions {
             seed: 3,
             hours: 10.0,
+            sites: None,
         });
         let is_long = |fault: &Fault| (LONG_MS.0..LONG_MS.1).contains(&fault.duration_ms);
         let cuts = schedule(&params, &[FaultKind::Cut]);

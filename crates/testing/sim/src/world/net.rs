@@ -251,7 +251,7 @@ pub fn address(host: HostId, port: u16) -> SocketAddr {
 }
 
 fn octet(host: HostId) -> u8 {
-    // A simulation has only about ten hosts, so one octet is enough.
+    // A simulation has at most a few dozen hosts, so one octet is enough.
     u8::try_from(host + 1).unwrap_or(u8::MAX)
 }
 
