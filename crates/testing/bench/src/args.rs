@@ -22,8 +22,14 @@ pub struct Cli {
 pub enum BenchCommand {
     /// Measure throughput and latency of acknowledged messages, at the leader and at another node.
     Messages(BenchMessagesArgs),
+    /// Measure message cost, memory and restart time as the number of open conversations grows.
+    Scale(BenchScaleArgs),
+    /// Measure throughput, refusals and memory when clients send twice the peak message rate.
+    Overload(BenchOverloadArgs),
     /// Measure how idle, stalled and flooding streams affect the servers and other clients.
     Streams(BenchStreamsArgs),
+    /// Measure delivery latency and memory over time, with customers, agents and services active.
+    Soak(BenchSoakArgs),
     /// Measure the memory use, disk use and lookup latency of the conversation archive.
     Archive(BenchArchiveArgs),
     /// Measure how a backup affects message latency, and the time from a restore to serving.
@@ -82,6 +88,41 @@ pub struct BenchMessagesArgs {
 }
 
 #[derive(Debug, Args)]
+pub struct BenchScaleArgs {
+    /// Number of open conversations at the last step.
+    #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(10_000..=1_000_000))]
+    pub conversations: u32,
+    /// Number of concurrent in-flight messages, each in a different conversation.
+    #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=4_096))]
+    pub in_flight: u32,
+    /// Measurement time in seconds at each step, after a 2 s warm-up.
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=3_600))]
+    pub seconds: u32,
+    /// Keep node data in this directory instead of a temporary one.
+    #[arg(long, value_name = "DIR")]
+    pub data: Option<PathBuf>,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    pub output: OutputFormat,
+}
+
+#[derive(Debug, Args)]
+pub struct BenchOverloadArgs {
+    /// Time in seconds for measuring the peak, and again for the overload.
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=3_600))]
+    pub seconds: u32,
+    /// Number of conversations, each with one stream.
+    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1_024..=20_000))]
+    pub conversations: u32,
+    /// Keep node data in this directory instead of a temporary one.
+    #[arg(long, value_name = "DIR")]
+    pub data: Option<PathBuf>,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    pub output: OutputFormat,
+}
+
+#[derive(Debug, Args)]
 pub struct BenchArticlesArgs {
     /// Number of articles, each with 200 words and 10 sample questions.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=20_000))]
@@ -128,6 +169,28 @@ pub struct BenchStreamsArgs {
     pub streams: u32,
     /// Measurement time in seconds for each type of load, after a 2 s warm-up.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=3_600))]
+    pub seconds: u32,
+    /// Keep node data in this directory instead of a temporary one.
+    #[arg(long, value_name = "DIR")]
+    pub data: Option<PathBuf>,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    pub output: OutputFormat,
+}
+
+#[derive(Debug, Args)]
+pub struct BenchSoakArgs {
+    /// Number of connected customers at the three sites together.
+    #[arg(long, default_value_t = 50_000, value_parser = clap::value_parser!(u32).range(100..=59_000))]
+    pub customers: u32,
+    /// Number of connected agents at the three sites together.
+    #[arg(long, default_value_t = 5_000, value_parser = clap::value_parser!(u32).range(3..=15_000))]
+    pub agents: u32,
+    /// Messages per second, half from customers and half from agents.
+    #[arg(long, default_value_t = 2_000, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=20_000))]
+    pub per_second: u32,
+    /// Measurement time in seconds, after all clients have connected.
+    #[arg(long, default_value_t = 1_800, value_parser = clap::value_parser!(u32).range(1..=43_200))]
     pub seconds: u32,
     /// Keep node data in this directory instead of a temporary one.
     #[arg(long, value_name = "DIR")]

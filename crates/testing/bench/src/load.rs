@@ -70,13 +70,7 @@ pub async fn open(
     let channels = Arc::new(connect((address, token), count.div_ceil(2_500)).await?);
     let opening = (first..first + count).map(|at| {
         let mut stub = ConversationStub::new(channels[at % channels.len()].clone());
-        let request = api::OpenRequest {
-            request_id: format!("open-{at:016x}"),
-            account: account.to_owned(),
-            customer: format!("bench-{at}"),
-            synthetic: true,
-            ..Default::default()
-        };
+        let request = open_request(account, at);
         async move {
             let opened = timeout(SETUP_TIMEOUT, stub.open(request)).await;
             let opened = opened
@@ -90,6 +84,17 @@ pub async fn open(
     });
     let opening = futures::stream::iter(opening).buffered(SETUP_CONCURRENCY);
     opening.try_collect().await.context("opening conversations")
+}
+
+/// Builds the request that opens a conversation without a message for the customer `number`.
+pub fn open_request(account: &str, number: usize) -> api::OpenRequest {
+    api::OpenRequest {
+        request_id: format!("open-{number:016x}"),
+        account: account.to_owned(),
+        customer: format!("bench-{number}"),
+        synthetic: true,
+        ..Default::default()
+    }
 }
 
 /// Attaches one stream to each conversation.

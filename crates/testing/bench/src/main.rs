@@ -25,11 +25,14 @@ mod failover;
 mod idle;
 mod load;
 mod messages;
+mod overload;
 mod record_store;
 mod reports;
 mod routing;
+mod scale;
 mod schedule;
 mod setup;
+mod soak;
 mod streams;
 mod ticket_lists;
 mod usage;
@@ -68,10 +71,25 @@ fn run(cli: Cli) -> anyhow::Result<()> {
                 on_one_thread(async |executor| messages::run(&server()?, &args, &executor).await)?;
             print(&report, args.output, messages_lines)
         }
+        BenchCommand::Scale(args) => {
+            let report =
+                on_one_thread(async |executor| scale::run(&server()?, &args, &executor).await)?;
+            print(&report, args.output, scale::lines)
+        }
+        BenchCommand::Overload(args) => {
+            let report =
+                on_one_thread(async |executor| overload::run(&server()?, &args, &executor).await)?;
+            print(&report, args.output, overload::lines)
+        }
         BenchCommand::Streams(args) => {
             let report =
                 on_one_thread(async |executor| streams::run(&server()?, &args, &executor).await)?;
             print(&report, args.output, streams_lines)
+        }
+        BenchCommand::Soak(args) => {
+            let report =
+                on_one_thread(async |executor| soak::run(&server()?, &args, &executor).await)?;
+            print(&report, args.output, soak::lines)
         }
         BenchCommand::Archive(args) => {
             let dialogues = dialogue::read(&args.texts)?;

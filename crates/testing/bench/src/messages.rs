@@ -27,7 +27,7 @@ use crate::setup::{self, BenchLimits};
 use crate::usage;
 
 /// How long the load runs before measurement starts.
-const WARM_UP: Duration = Duration::from_secs(2);
+pub const WARM_UP: Duration = Duration::from_secs(2);
 /// One in this many conversations has a read-only stream on another node, which measures delivery
 /// latency.
 const OBSERVER_STRIDE: usize = 10;
@@ -103,7 +103,8 @@ async fn measure_both(
     )
     .await?;
     let mut bench = MessagesBench {
-        args,
+        in_flight: args.in_flight,
+        seconds: args.seconds,
         executor,
         cluster,
         opened,
@@ -123,20 +124,27 @@ async fn measure_both(
     })
 }
 
-struct MessagesBench<'a> {
-    args: &'a BenchMessagesArgs,
-    executor: &'a Executor,
-    cluster: &'a LocalCluster,
-    opened: Vec<OpenedConversation>,
+/// A series of closed-loop measurements on one cluster.
+pub struct MessagesBench<'a> {
+    /// Number of messages in flight at the same time.
+    pub in_flight: u32,
+    /// Length of each measurement window in seconds.
+    pub seconds: u32,
+    /// Runs the tasks that read the streams.
+    pub executor: &'a Executor,
+    /// The cluster under test.
+    pub cluster: &'a LocalCluster,
+    /// The conversations to write to. Each measurement advances their cursors.
+    pub opened: Vec<OpenedConversation>,
     /// The number of the next message. It carries over between the measurements on the leader's
     /// node and on a follower, so that request IDs stay unique.
-    next: u64,
+    pub next: u64,
 }
 
 impl MessagesBench<'_> {
     /// Runs one measurement with the sending streams on one node and the read-only streams on
     /// another.
-    async fn measure(
+    pub async fn measure(
         &mut self,
         writers_at: usize,
         observers_at: usize,
@@ -176,12 +184,12 @@ impl MessagesBench<'_> {
     }
 
     async fn measure_window(&self, closed_loop: &ClosedLoop) -> anyhow::Result<MessageStats> {
-        closed_loop.start(usize::try_from(self.args.in_flight)?);
+        closed_loop.start(usize::try_from(self.in_flight)?);
         sleep(WARM_UP).await;
         let before = self.cpu();
         let began = Instant::now();
         closed_loop.measure(true);
-        for _ in 0..self.args.seconds {
+        for _ in 0..self.seconds {
             sleep(Duration::from_secs(1)).await;
             if let Some(error) = closed_loop.error() {
                 bail!("the load failed: {error}");

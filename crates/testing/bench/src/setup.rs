@@ -18,6 +18,8 @@ pub enum BenchLimits {
     /// Neither customer rate limits nor queue size limits apply, so the benchmark measures raw
     /// capacity.
     Lifted,
+    /// Like `Lifted`, and no timer abandons a waiting conversation or moves it to an overflow step.
+    LiftedWithoutTimers,
     /// The default customer rate limit applies, but queue size limits do not.
     CustomerRateLimit,
 }
@@ -126,7 +128,9 @@ fn with_limits(text: &str, limits: BenchLimits) -> anyhow::Result<(String, Strin
         .or_insert_with(|| toml::Value::Table(toml::Table::new()));
     if let Some(policy) = policy.as_table_mut() {
         match limits {
-            BenchLimits::Lifted => policy.insert("customer_commands_max".to_owned(), 0.into()),
+            BenchLimits::Lifted | BenchLimits::LiftedWithoutTimers => {
+                policy.insert("customer_commands_max".to_owned(), 0.into())
+            }
             BenchLimits::CustomerRateLimit => policy.remove("customer_commands_max"),
         };
     }
@@ -135,6 +139,9 @@ fn with_limits(text: &str, limits: BenchLimits) -> anyhow::Result<(String, Strin
         if let Some(queue) = queue.as_table_mut() {
             queue.insert("waiting_max".to_owned(), 1_000_000.into());
         }
+    }
+    if limits == BenchLimits::LiftedWithoutTimers {
+        lift_timers(&mut config);
     }
     let [(first, _), ..] = SITES;
     let accounts = config
@@ -148,6 +155,24 @@ fn with_limits(text: &str, limits: BenchLimits) -> anyhow::Result<(String, Strin
         format!("the routing configuration has no channel account at site {first}")
     })?;
     Ok((toml::to_string(&config)?, account))
+}
+
+/// Sets the abandon timeouts to their maximum and removes the overflow steps.
+fn lift_timers(config: &mut toml::Table) {
+    for channel in tables_in(config, "channel") {
+        for key in ["abandon_timeout", "abandon_timeout_outage"] {
+            channel.insert(key.to_owned(), "7d".into());
+        }
+    }
+    for queue in tables_in(config, "queue") {
+        queue.remove("overflow");
+    }
+}
+
+fn tables_in<'a>(config: &'a mut toml::Table, section: &str) -> Vec<&'a mut toml::Table> {
+    let section = config.get_mut(section).and_then(toml::Value::as_table_mut);
+    let entries = section.into_iter().flatten();
+    entries.filter_map(|(_, it)| it.as_table_mut()).collect()
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use platform::ResourceUsage as _;
 use platform::real::ProcessUsage;
+use testkit::cluster::LocalCluster;
 
 /// Returns the CPU seconds that a process has used, in user and kernel mode.
 pub fn cpu_s(pid: u32) -> f64 {
@@ -20,6 +21,12 @@ pub fn peak_rss_mib(pid: u32) -> f64 {
 /// Returns the current resident set size of a process, in MiB.
 pub fn rss_mib(pid: u32) -> f64 {
     status_mib(pid, "VmRSS:")
+}
+
+/// Returns the current resident set size of each node of a cluster, in MiB.
+pub fn rss_mib_by_node(cluster: &LocalCluster) -> Vec<f64> {
+    let pids = (0..cluster.nodes.len()).map(|at| cluster.pid(at));
+    pids.map(|pid| pid.map_or(0.0, rss_mib)).collect()
 }
 
 fn status_mib(pid: u32, key: &str) -> f64 {
