@@ -27,8 +27,10 @@ use crate::cross_cell::{RemoteAgentCriteria, ReservationOutcome, ReservationRepl
 use crate::limits::SetLimits;
 
 mod asynchronous;
+mod migration;
 
 pub use asynchronous::{KeepWaiting, OutOfHours, PostNotice};
+pub use migration::{CUSTOMERS_MAX, GiveAgents, TakeRegion};
 
 /// One entry in a cell's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -974,29 +976,4 @@ pub struct RemoteAgentPresence {
     pub our_fault: bool,
     /// Whether the agent is gone because their shift ended.
     pub off_shift: bool,
-}
-
-/// Maximum number of customers in one `TakeRegion` command. With the longest IDs, this is 1 MiB.
-pub const CUSTOMERS_MAX: usize = 2_048;
-
-/// The command that transfers the customers of a region to this cell.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct TakeRegion {
-    /// The region being transferred.
-    pub region: SiteId,
-    /// The region's previous cell, which no longer starts conversations for its customers.
-    pub from: CellId,
-    /// Customers who may have an open conversation or an idempotency record in the previous cell,
-    /// at most `CUSTOMERS_MAX`.
-    pub customers: Vec<(AccountId, CustomerKey)>,
-    /// Whether this is the last batch. After it, the region's customers start conversations here.
-    pub is_last_batch: bool,
-}
-
-/// The command that hands signed-out agents with no work to another cell.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GiveAgents {
-    /// The agents, each with the index of the control group entry that assigned them to this cell.
-    /// Later sign-ins under that assignment or an older one are refused.
-    pub agents: Vec<(AgentId, LogIndex)>,
 }

@@ -217,10 +217,7 @@ fn transfers() -> impl Strategy<Value = Transfer> {
 fn conversation_commands() -> BoxedStrategy<Command> {
     prop_oneof![
         opening_commands(),
-        prop_oneof![
-            sends().prop_map(Command::Send),
-            vec(sends(), 0..4).prop_map(Command::SendBatch),
-        ],
+        sends().prop_map(Command::Send),
         (conversations(), any::<bool>(), any::<bool>()).prop_map(
             |(conversation, attached, our_fault)| {
                 Command::CustomerPresence(CustomerPresence {
@@ -581,6 +578,7 @@ fn leader_commands() -> BoxedStrategy<Command> {
     prop_oneof![
         vec(names(), 0..4).prop_map(|unreachable| Command::Tick(Tick { unreachable })),
         Just(Command::MatchMore),
+        vec(sends(), 0..4).prop_map(Command::SendBatch),
         (any::<u64>(), any::<u64>(), any::<bool>()).prop_map(
             |(wall_ms, without_leader_ms, after_restart_of_all)| {
                 Command::LeaderStarted(LeaderStarted {

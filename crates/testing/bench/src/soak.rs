@@ -142,6 +142,7 @@ async fn soak_cluster(
 
     let side_load = side_load::prepare(cluster, &soak, executor).await?;
     tokio::select! {
+        biased;
         report = measure(cluster, args, &soak, began.elapsed()) => Ok(report),
         _ = side_load.count() => bail!("the side load stopped"),
     }

@@ -114,6 +114,7 @@ impl SoakAgent<'_> {
         heartbeats.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
             let next = tokio::select! {
+                biased;
                 next = responses.message() => next,
                 _ = heartbeats.tick() => {
                     self.send(Request::Heartbeat(api::HeartbeatRequest::default()));

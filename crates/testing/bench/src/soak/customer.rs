@@ -126,6 +126,7 @@ async fn read(soak: &Soak, slot: usize, stream: &mut AttachedStream) -> Result<(
     let mut has_asked_for_agent = false;
     loop {
         let next = tokio::select! {
+            biased;
             next = stream.responses.message() => next?,
             _ = &mut leave => return Ok(()),
         };
