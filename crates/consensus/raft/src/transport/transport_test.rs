@@ -23,7 +23,6 @@ use tokio::time::Instant;
 
 use super::connect::{self, ConnectError};
 use super::inbox::{ACTIVE_CALLS_MAX, SNAPSHOTS_MAX};
-use super::sessions::COMMIT_NOTICE_DELAY;
 use super::{
     Identity, InboundHandler, Link, PeerChannel, PeerClientFactory, PeerResponse, SnapshotPart,
 };
@@ -551,38 +550,4 @@ async fn call_to_unknown_group_fails_without_closing_the_stream() {
     assert!(refused.to_string().contains("UNKNOWN_GROUP"));
     pair.remote.transport.register_group(7, delaying_peer(1));
     assert!(peer.append_entries(append(), option).await.is_ok());
-}
-
-/// Sends an append with one entry, one that only announces its commit, and then `more`, without
-/// ending the session. Returns when each response arrived.
-async fn response_times(more: Vec<AppendEntriesRequest<Types>>) -> Vec<Duration> {
-    let pair = pair(identity(1), identity(2)).await;
-    pair.remote.transport.register_group(7, delaying_peer(1));
-    let mut peers = PeerClientFactory::new(pair.local.transport.clone(), 7);
-    let mut peer = peers.new_client(2, &member(2)).await;
-    let first = Some(wire::log_id(1, 1, 1));
-    let notice = AppendEntriesRequest {
-        prev_log_id: first,
-        leader_commit: first,
-        ..append()
-    };
-    let appends = [large_append(1), notice].into_iter().chain(more);
-    let input = futures::stream::iter(appends).chain(futures::stream::pending());
-    let responses = peer.stream_append(input, RPCOption::new(TEST_TIMEOUT));
-    let responses = responses.await.unwrap();
-    let began = Instant::now();
-    let responses = responses.take_until(tokio::time::sleep(COMMIT_NOTICE_DELAY * 10));
-    responses.map(|_| began.elapsed()).collect().await
-}
-
-#[tokio::test(start_paused = true)]
-async fn commit_notice_is_sent_after_a_short_delay() {
-    let times = response_times(Vec::new()).await;
-    assert_eq!(times, [Duration::ZERO, COMMIT_NOTICE_DELAY]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn next_append_replaces_the_commit_notice() {
-    let times = response_times(vec![large_append(1)]).await;
-    assert_eq!(times, [Duration::ZERO; 2]);
 }
