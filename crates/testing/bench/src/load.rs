@@ -29,7 +29,7 @@ use tonic::transport::{Endpoint, Uri};
 use crate::closed_loop::ClosedLoop;
 
 /// Streams per connection. The server allows up to 256.
-const STREAMS_PER_CONNECTION: usize = 100;
+pub const STREAMS_PER_CONNECTION: usize = 100;
 /// Capacity of a stream's request channel: one message plus a little headroom.
 const REQUEST_CHANNEL_CAPACITY: usize = 4;
 /// Maximum number of concurrent open or attach calls during setup.

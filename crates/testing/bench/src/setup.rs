@@ -157,7 +157,8 @@ fn with_limits(text: &str, limits: BenchLimits) -> anyhow::Result<(String, Strin
     Ok((toml::to_string(&config)?, account))
 }
 
-/// Sets the abandon timeouts to their maximum and removes the overflow steps.
+/// Sets the abandon timeouts to their maximum, and delays each overflow step by an hour more than
+/// the previous one. A queue without its steps would be invalid.
 fn lift_timers(config: &mut toml::Table) {
     for channel in tables_in(config, "channel") {
         for key in ["abandon_timeout", "abandon_timeout_outage"] {
@@ -165,7 +166,11 @@ fn lift_timers(config: &mut toml::Table) {
         }
     }
     for queue in tables_in(config, "queue") {
-        queue.remove("overflow");
+        let steps = queue.get_mut("overflow").and_then(toml::Value::as_array_mut);
+        let steps = steps.into_iter().flatten();
+        for (hours, step) in (1..).zip(steps.filter_map(toml::Value::as_table_mut)) {
+            step.insert("after".to_owned(), format!("{hours}h").into());
+        }
     }
 }
 
@@ -178,6 +183,18 @@ fn tables_in<'a>(config: &'a mut toml::Table, section: &str) -> Vec<&'a mut toml
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sample_configuration_stays_valid_with_any_limits() {
+        for limits in [
+            BenchLimits::Lifted,
+            BenchLimits::LiftedWithoutTimers,
+            BenchLimits::CustomerRateLimit,
+        ] {
+            let (lifted, _) = with_limits(codec::routing_toml::SAMPLE, limits).unwrap();
+            codec::routing_toml::parse(&lifted).unwrap();
+        }
+    }
 
     #[test]
     fn lifts_customer_and_queue_limits() {

@@ -36,9 +36,9 @@ use tokio::time::{Instant, sleep, sleep_until};
 use self::state::{Activity, Soak, SoakState};
 use crate::args::BenchSoakArgs;
 use crate::closed_loop::DRAIN_TIMEOUT;
-use crate::{format_latency, load, setup, usage};
+use crate::load::{self, STREAMS_PER_CONNECTION};
+use crate::{format_latency, setup, usage};
 
-const STREAMS_PER_CONNECTION: usize = 100;
 /// A setup step ends after this many seconds without progress.
 const STALLED_SECONDS_MAX: u32 = 20;
 
