@@ -3,6 +3,10 @@
 //! Up to [`APPENDS_IN_FLIGHT_MAX`] appends are in flight, and responses arrive in the order of the
 //! appends. The session fails if the oldest append misses its deadline, which grows with the bytes
 //! in flight. openraft decides which entries to send.
+//!
+//! After each commit, openraft sends an append without entries to announce the commit index. A
+//! busy session holds it for up to [`COMMIT_NOTICE_DELAY`], and drops it if another append follows,
+//! because that one carries the commit index too. Any other session sends it immediately.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -29,6 +33,14 @@ pub(crate) type SessionItem = Result<StreamAppendResult<Types>, RPCError<Types>>
 /// restart that phase.
 const MIN_LINK_BYTES_PER_S: u64 = 128 * 1024;
 
+/// How long an append that only announces a commit waits for an append with entries. It delays only
+/// when followers apply an entry, not when the leader acknowledges it.
+pub(super) const COMMIT_NOTICE_DELAY: Duration = Duration::from_millis(5);
+/// Number of consecutive appends with entries after which a session is busy.
+pub(super) const BUSY_APPENDS_MIN: usize = 64;
+/// A session that sends no entries for this long is no longer busy.
+pub(super) const BUSY_PAUSE_MAX: Duration = Duration::from_millis(50);
+
 /// An append that has been sent but not acknowledged.
 struct InFlightAppend {
     at: Instant,
@@ -51,6 +63,15 @@ pub(crate) struct AppendSession<S> {
     bytes: usize,
     response_timeout: Duration,
     timer: Pin<Box<Sleep>>,
+    /// The last log entry and the commit index of the most recent append that was sent.
+    announced: Option<(Option<LogId>, Option<LogId>)>,
+    /// An append that only announces a commit, and is sent when `notice_timer` fires.
+    commit_notice: Option<AppendEntriesRequest<Types>>,
+    notice_timer: Pin<Box<Sleep>>,
+    /// When entries were last sent.
+    entries_sent_at: Instant,
+    /// Number of appends with entries since the last pause of [`BUSY_PAUSE_MAX`].
+    appends_since_pause: usize,
 }
 
 /// The next event to handle in a session.
@@ -58,6 +79,7 @@ enum Event {
     Answer(Option<PeerResponse>),
     Input(Option<AppendEntriesRequest<Types>>),
     Timer,
+    NoticeDue,
 }
 
 impl<S> AppendSession<S> {
@@ -77,6 +99,11 @@ impl<S> AppendSession<S> {
             bytes: 0,
             response_timeout,
             timer: Box::pin(tokio::time::sleep(response_timeout)),
+            announced: None,
+            commit_notice: None,
+            notice_timer: Box::pin(tokio::time::sleep(COMMIT_NOTICE_DELAY)),
+            entries_sent_at: Instant::now(),
+            appends_since_pause: 0,
         }
     }
 
@@ -100,11 +127,20 @@ impl<S> AppendSession<S> {
                 Event::Answer(answer) => Some(self.on_response(answer)),
                 Event::Input(None) => {
                     self.input_ended = true;
+                    self.send_commit_notice().await
+                }
+                Event::NoticeDue => self.send_commit_notice().await,
+                Event::Input(Some(append)) if self.should_hold(&append) => {
+                    if self.commit_notice.replace(append).is_none() {
+                        let due = Instant::now() + COMMIT_NOTICE_DELAY;
+                        self.notice_timer.as_mut().reset(due);
+                    }
                     None
                 }
                 // Acknowledge locally only if nothing is in flight, so that responses stay in
                 // order.
                 Event::Input(Some(append)) => {
+                    self.commit_notice = None;
                     match self.hint.filter_append(append, self.in_flight.is_empty()) {
                         AppendAction::AckLocally(end) => Some(Ok(Ok(Some(end)))),
                         AppendAction::Transmit(append) => self.send(&append).await.err().map(Err),
@@ -139,8 +175,26 @@ impl<S> AppendSession<S> {
             biased;
             answer = self.call.next_response() => Event::Answer(answer),
             append = self.input.next(), if has_capacity && !self.input_ended => Event::Input(append),
+            () = &mut self.notice_timer, if has_capacity && self.commit_notice.is_some() => Event::NoticeDue,
             () = &mut self.timer, if !self.in_flight.is_empty() => Event::Timer,
         }
+    }
+
+    /// Returns true if the session is busy, and the append differs from the previous one only by a
+    /// higher commit index.
+    fn should_hold(&self, append: &AppendEntriesRequest<Types>) -> bool {
+        let only_announces_commit = self.announced.is_some_and(|(last, committed)| {
+            append.entries.is_empty()
+                && append.prev_log_id == last
+                && append.leader_commit > committed
+        });
+        only_announces_commit && self.appends_since_pause >= BUSY_APPENDS_MIN
+    }
+
+    /// Sends the held commit notice, if any. Returns an error if that fails.
+    async fn send_commit_notice(&mut self) -> Option<SessionItem> {
+        let notice = self.commit_notice.take()?;
+        self.send(&notice).await.err().map(Err)
     }
 
     async fn send(&mut self, append: &AppendEntriesRequest<Types>) -> Result<(), RPCError<Types>> {
@@ -155,10 +209,18 @@ impl<S> AppendSession<S> {
         let sending = tokio::time::timeout_at(due, self.call.send(frame));
         match sending.await {
             Ok(Ok(())) => {
+                let last = append.entries.last().map(|entry| entry.log_id);
                 if mutant!(CommitWithoutQuorum) {
-                    let last = append.entries.last().map(|entry| entry.log_id);
                     self.sent_to = last.or(self.sent_to);
                 }
+                if last.is_some() {
+                    if at - self.entries_sent_at >= BUSY_PAUSE_MAX {
+                        self.appends_since_pause = 0;
+                    }
+                    self.appends_since_pause = self.appends_since_pause.saturating_add(1);
+                    self.entries_sent_at = at;
+                }
+                self.announced = Some((last.or(append.prev_log_id), append.leader_commit));
                 self.in_flight.push_back(InFlightAppend { at, due, bytes });
                 self.bytes += bytes;
                 Ok(())

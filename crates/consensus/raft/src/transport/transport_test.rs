@@ -23,6 +23,7 @@ use tokio::time::Instant;
 
 use super::connect::{self, ConnectError};
 use super::inbox::{ACTIVE_CALLS_MAX, SNAPSHOTS_MAX};
+use super::sessions::{BUSY_APPENDS_MIN, BUSY_PAUSE_MAX, COMMIT_NOTICE_DELAY};
 use super::{
     Identity, InboundHandler, Link, PeerChannel, PeerClientFactory, PeerResponse, SnapshotPart,
 };
@@ -550,4 +551,65 @@ async fn call_to_unknown_group_fails_without_closing_the_stream() {
     assert!(refused.to_string().contains("UNKNOWN_GROUP"));
     pair.remote.transport.register_group(7, delaying_peer(1));
     assert!(peer.append_entries(append(), option).await.is_ok());
+}
+
+/// Returns an append that only announces the commit of the entry in `large_append`.
+fn commit_notice() -> AppendEntriesRequest<Types> {
+    let first = Some(wire::log_id(1, 1, 1));
+    AppendEntriesRequest {
+        prev_log_id: first,
+        leader_commit: first,
+        ..append()
+    }
+}
+
+/// Sends `earlier` appends with entries, waits for `pause`, and sends `more`, without ending the
+/// session. Returns how long after the pause each response to `more` arrived.
+async fn response_times(
+    earlier: usize,
+    pause: Duration,
+    more: Vec<AppendEntriesRequest<Types>>,
+) -> Vec<Duration> {
+    let pair = pair(identity(1), identity(2)).await;
+    pair.remote.transport.register_group(7, delaying_peer(1));
+    let mut peers = PeerClientFactory::new(pair.local.transport.clone(), 7);
+    let mut peer = peers.new_client(2, &member(2)).await;
+    let resume_at = Instant::now() + pause;
+    let later = futures::stream::once(Box::pin(async move {
+        tokio::time::sleep_until(resume_at).await;
+        futures::stream::iter(more)
+    }));
+    let input = futures::stream::iter(vec![large_append(1); earlier])
+        .chain(later.flatten())
+        .chain(futures::stream::pending());
+    let responses = peer.stream_append(input, RPCOption::new(TEST_TIMEOUT));
+    let responses = responses.await.unwrap().skip(earlier);
+    let responses = responses.take_until(tokio::time::sleep(pause + COMMIT_NOTICE_DELAY * 10));
+    responses.map(|_| resume_at.elapsed()).collect().await
+}
+
+#[tokio::test(start_paused = true)]
+async fn quiet_session_announces_a_commit_immediately() {
+    let times = response_times(1, Duration::ZERO, vec![commit_notice()]).await;
+    assert_eq!(times, [Duration::ZERO]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn busy_session_announces_a_commit_after_a_short_delay() {
+    let times = response_times(BUSY_APPENDS_MIN, Duration::ZERO, vec![commit_notice()]).await;
+    assert_eq!(times, [COMMIT_NOTICE_DELAY]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn next_append_replaces_the_commit_notice() {
+    let more = vec![commit_notice(), large_append(1)];
+    let times = response_times(BUSY_APPENDS_MIN, Duration::ZERO, more).await;
+    assert_eq!(times, [Duration::ZERO]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn session_is_no_longer_busy_after_a_pause() {
+    let more = vec![large_append(1), commit_notice()];
+    let times = response_times(BUSY_APPENDS_MIN, BUSY_PAUSE_MAX, more).await;
+    assert_eq!(times, [Duration::ZERO; 2]);
 }
