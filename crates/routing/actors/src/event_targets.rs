@@ -187,9 +187,9 @@ pub(crate) fn sessions(
     now: CellTime,
 ) -> Vec<SessionLease> {
     let state = cell.state();
-    if state.routing_config().is_none() {
+    let Some(config) = state.routing_config() else {
         return Vec::new();
-    }
+    };
     let session_lease = |agent: &Agent| {
         let session = agent.session?;
         let our_fault = at_fault.contains(&agent.name);
@@ -198,8 +198,8 @@ pub(crate) fn sessions(
             session,
             lease: Some(agent.lease).filter(|lease| *lease != LeaseState::Gone)?,
             timeouts: LeaseTimeouts {
+                heartbeat_ms: config.policy.heartbeat_ms,
                 suspect_ms: state.suspect_timeout_ms(our_fault),
-                lost_ms: state.lost_timeout_ms(&agent.name, our_fault),
                 gone_ms: SESSION_TIMEOUT_MS,
             },
             overdue: our_fault && state.is_lost_work_due(&agent.name, now),

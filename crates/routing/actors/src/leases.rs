@@ -12,11 +12,10 @@ use types::ids::{AgentId, NodeId, Session};
 /// The timeouts of one agent's presence lease, in milliseconds since the last heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaseTimeouts {
+    /// The interval between heartbeats. An agent who has been silent for less is alive.
+    pub heartbeat_ms: u64,
     /// Time without a heartbeat after which the agent is suspect and gets no new offers.
     pub suspect_ms: u64,
-    /// Time without a heartbeat after which the agent is lost, so that their conversations may be
-    /// requeued.
-    pub lost_ms: u64,
     /// Time after which the session ends.
     pub gone_ms: u64,
 }
@@ -84,10 +83,14 @@ impl LeaseTracker {
     /// Compares the sessions in the state machine with the recorded heartbeats and returns the
     /// changes to agents' presence leases to propose. The timer of a session without a heartbeat
     /// starts now, so a new leader grants the full timeout.
+    ///
+    /// `lost_ms` returns the time without a heartbeat after which an agent is lost. That depends on
+    /// each of the agent's conversations, so it is called only for an agent whose heartbeat is late.
     pub fn changes(
         &mut self,
         sessions: &[SessionLease],
         now_ms: u64,
+        lost_ms: impl Fn(&AgentId) -> u64,
     ) -> Vec<(AgentId, Session, LeaseState)> {
         let mut changes = Vec::new();
         let mut kept = BTreeMap::new();
@@ -106,6 +109,7 @@ impl LeaseTracker {
             let due = state_after(
                 now_ms.saturating_sub(last_heartbeat.at_ms),
                 recorded.timeouts,
+                || lost_ms(&recorded.agent),
             );
             let report_again = recorded.overdue && due == LeaseState::Lost;
             if report_again || should_propose(recorded.lease, due, last_heartbeat.edge.is_some()) {
@@ -117,10 +121,10 @@ impl LeaseTracker {
     }
 }
 
-fn state_after(silent_ms: u64, timeouts: LeaseTimeouts) -> LeaseState {
+fn state_after(silent_ms: u64, timeouts: LeaseTimeouts, lost_ms: impl Fn() -> u64) -> LeaseState {
     if silent_ms >= timeouts.gone_ms {
         LeaseState::Gone
-    } else if silent_ms >= timeouts.lost_ms {
+    } else if silent_ms >= timeouts.heartbeat_ms && silent_ms >= lost_ms() {
         LeaseState::Lost
     } else if silent_ms >= timeouts.suspect_ms {
         LeaseState::Suspect
@@ -146,11 +150,12 @@ mod tests {
     use super::*;
 
     const TIMEOUTS: LeaseTimeouts = LeaseTimeouts {
+        heartbeat_ms: 5_000,
         suspect_ms: 15_000,
-        lost_ms: 60_000,
         gone_ms: 3_600_000,
     };
 
+    const LOST_MS: u64 = 60_000;
     const EDGE: NodeId = NodeId(3);
 
     fn ana(lease: LeaseState) -> SessionLease {
@@ -166,7 +171,7 @@ mod tests {
 
     fn due(leases: &mut LeaseTracker, lease: LeaseState, now_ms: u64) -> Option<LeaseState> {
         leases
-            .changes(&[ana(lease)], now_ms)
+            .changes(&[ana(lease)], now_ms, |_| LOST_MS)
             .pop()
             .map(|(_, _, state)| state)
     }
@@ -203,10 +208,21 @@ mod tests {
             overdue: true,
             ..ana(LeaseState::Lost)
         };
-        let mut at = |now_ms| leases.changes(std::slice::from_ref(&overdue), now_ms);
+        let mut at = |now_ms| leases.changes(std::slice::from_ref(&overdue), now_ms, |_| LOST_MS);
         assert_eq!(at(0), []);
         assert_eq!(at(59_999), [], "a new leader grants the full timeout");
         assert_eq!(at(60_000).len(), 1);
+    }
+
+    #[test]
+    fn lost_timeout_is_computed_only_for_a_late_heartbeat() {
+        let mut leases = LeaseTracker::default();
+        let sessions = [ana(LeaseState::Alive)];
+        leases.record_heartbeat(&sessions[0].agent, Session(7), EDGE, 0);
+        let on_time = leases.changes(&sessions, 4_999, |_| panic!("the heartbeat is not late"));
+        assert_eq!(on_time, []);
+        let late = leases.changes(&sessions, 10_000, |_| 10_000);
+        assert_eq!(late[0].2, LeaseState::Lost, "even before being suspect");
     }
 
     #[test]

@@ -590,9 +590,12 @@ impl<'a> LeaderTerm<'a> {
             self.unreachable_agents(core.view.with(|cell, _| event_targets::agent_sites(cell)));
         let now_ms = core.view.shared.mono_ms();
         let now = core.view.shared.clock.lock().stamp(now_ms);
-        let view = &core.view;
-        let sessions = view.with(|cell, _| event_targets::sessions(cell, &lost, now));
-        let changes = core.leases.lock().changes(&sessions, now_ms);
+        let changes = core.view.with(|cell, _| {
+            let sessions = event_targets::sessions(cell, &lost, now);
+            let lost_ms =
+                |agent: &AgentId| cell.state().lost_timeout_ms(agent, lost.contains(agent));
+            core.leases.lock().changes(&sessions, now_ms, lost_ms)
+        });
         for (agent, session, state) in changes.into_iter().take(capacity) {
             let our_fault = state != LeaseState::Alive && lost.contains(&agent);
             self.propose(
