@@ -110,12 +110,26 @@ impl ControlState {
         })
     }
 
-    /// Returns the cell for the agent's site in the newest configuration that contains the agent.
-    /// Never returns a cell that was given up permanently.
-    fn cell_by_site(&self, agent: &AgentId) -> Option<CellId> {
+    /// Returns true if a new cell may still take over the agent without a release by their current
+    /// cell, which happens while no cell is running. The agent must not sign in until then, because
+    /// nothing would end the session in the first cell.
+    pub fn is_agent_placement_provisional(&self, agent: &AgentId) -> bool {
+        let placement = self.agent_placement(agent);
+        let cell = placement.and_then(|placement| self.cells.get(&placement.cell));
+        self.is_forming()
+            && cell.is_some_and(|cell| !self.is_final_owner(cell, self.agent_site(agent)))
+    }
+
+    /// Returns the agent's site in the newest configuration that contains the agent.
+    fn agent_site(&self, agent: &AgentId) -> Option<&SiteId> {
         let mut configs = self.routing_configs.iter().rev();
         let profile = configs.find_map(|stored| stored.config.agents.get(agent))?;
-        self.cell_for(&profile.site)
+        Some(&profile.site)
+    }
+
+    /// Returns the cell for the agent's site. Never returns a cell that was given up permanently.
+    fn cell_by_site(&self, agent: &AgentId) -> Option<CellId> {
+        self.cell_for(self.agent_site(agent)?)
     }
 
     /// Returns the cell that serves a region (one site's customers) or, if that cell was given up

@@ -113,6 +113,23 @@ fn region_that_may_be_reassigned_is_not_served_until_a_cell_runs() {
 }
 
 #[test]
+fn agent_placement_is_provisional_while_a_new_cell_may_take_the_site() {
+    for (running, home, expected) in [
+        (false, sha(), true),
+        (false, fra(), false),
+        (true, sha(), false),
+    ] {
+        let mut topology = two_cells();
+        topology.cells.remove(&TWO);
+        topology.buckets.assign_region(&fra(), ONE);
+        let main = topology.cells.get_mut(&ONE).expect("the cell exists");
+        (main.running, main.home) = (running, home);
+        let agent = small_config().agents.into_keys().next().expect("an agent");
+        assert_eq!(topology.is_agent_placement_provisional(&agent), expected);
+    }
+}
+
+#[test]
 fn shared_cell_serves_every_region_before_it_is_running() {
     let mut topology = two_cells();
     topology.cells.remove(&TWO);

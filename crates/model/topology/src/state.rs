@@ -588,8 +588,8 @@ impl ControlStateMachine {
         if state.buckets.default_cell.is_none() {
             state.buckets.initialize(id, state.sites.keys());
         } else if state.is_forming() {
-            // No customer of this region has been served yet (see `home_cell`), so no handover is
-            // needed.
+            // No customer or agent of this region has been served yet (see `home_cell` and
+            // `is_agent_placement_provisional`), so no handover is needed.
             state.buckets.assign_region(&cell.home, id);
         }
         state.cells.insert(id, cell.clone());

@@ -4,7 +4,7 @@ use futures::future::{BoxFuture, ready};
 use proto_api::v1::Refusal;
 use topology::RoutingValidationError;
 use topology::home::AgentPlacement;
-use types::ids::{CellId, LogIndex};
+use types::ids::{AgentId, CellId, LogIndex};
 use types::routing_config::RoutingConfig;
 
 /// Maps customers and agents to cells, so that requests can be routed.
@@ -25,6 +25,10 @@ pub trait CellLocator: Send + Sync + 'static {
             cell: self.cell_for_agent(agent),
             since: LogIndex(0),
         }
+    }
+    /// Returns true while the cluster is forming and another cell may still take over the agent.
+    fn is_agent_placement_provisional(&self, _agent: &AgentId) -> bool {
+        false
     }
     /// Returns the default cell for listing queues, agents and conversations.
     fn default_cell(&self) -> CellId;

@@ -169,13 +169,15 @@ impl LeaderHandler {
     /// # Errors
     ///
     /// Returns a refusal with a retry hint if, as far as this node knows, the agent belongs to
-    /// another cell.
+    /// another cell or may still be assigned to one without a handover.
     pub(super) fn placement_index(&self, agent: &AgentId) -> Result<LogIndex, Refusal> {
         let Some(peers) = &self.peers else {
             return Ok(LogIndex(0));
         };
+        // Check this first, so that the placement cannot come from an earlier, provisional state.
+        let is_provisional = peers.locator.is_agent_placement_provisional(agent);
         let AgentPlacement { cell, since } = peers.locator.agent_placement(agent.as_str());
-        if cell == self.cell {
+        if cell == self.cell && !is_provisional {
             return Ok(since);
         }
         Err(refused_by_domain(&acd::refusal::Refusal::WrongCell {

@@ -154,6 +154,10 @@ impl cell_handlers::CellLocator for ControlShardMap {
         })
     }
 
+    fn is_agent_placement_provisional(&self, agent: &AgentId) -> bool {
+        self.control.latest().is_agent_placement_provisional(agent)
+    }
+
     fn default_cell(&self) -> CellId {
         self.first()
     }
