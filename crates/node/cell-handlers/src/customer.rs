@@ -279,7 +279,7 @@ impl CustomerStream {
             let state = StateAt::new(cell.state(), view.now_with_state(cell));
             let found = state.conversation(self.id);
             let found = found.or(self.attachment.archived.as_ref())?;
-            let summary = convert::conversation_summary(state, found);
+            let summary = self.leader.positions.summary(state, found);
             let wait_estimate = match summary.position {
                 0 => {
                     self.leader.positions.record_outcome(found);

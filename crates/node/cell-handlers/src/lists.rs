@@ -314,7 +314,7 @@ impl LeaderHandler {
     /// Returns a conversation's summary with its current queue position and wait estimate.
     pub(super) fn summary(&self, found: &Conversation) -> ConversationSummary {
         self.read_local(|state| {
-            let summary = convert::conversation_summary(state, found);
+            let summary = self.positions.summary(state, found);
             let wait_estimate = self.positions.wait(state, found, summary.position);
             ConversationSummary {
                 wait_estimate,

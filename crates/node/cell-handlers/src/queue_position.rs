@@ -10,16 +10,21 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use acd::State;
 use acd::conversation::{Closed, Conversation, Ending, Exclusivity, Phase};
-use proto_api::v1::WaitEstimate;
+use proto_api::v1::{ConversationSummary, WaitEstimate};
 use router::ewt::QueueRates;
 use router::ewt_estimator::{EwtEstimator, met};
 use telemetry::metrics::{IntCounter, MetricDesc, MetricKind};
 use types::ids::{CellTime, ConversationId, LogIndex, QueueId};
 
-use crate::convert::StateAt;
+use crate::convert::{self, StateAt};
 
 /// How long the result of a queue scan is cached, in milliseconds.
 const SCAN_INTERVAL_MS: u64 = 1_000;
+/// A queue with more than this many conversations per millisecond of `SCAN_INTERVAL_MS` is scanned
+/// less often, so that scans take a bounded share of the time.
+const SCANNED_PER_MS_MAX: u64 = 100;
+/// Number of conversations at the head of a queue whose positions are counted for each request.
+pub(super) const EXACT_POSITIONS_MAX: usize = 512;
 
 /// Counter of wait estimates given to customers, by whether they turned out to be accurate.
 pub const EWT_PREDICTIONS: MetricDesc = MetricDesc {
@@ -76,6 +81,23 @@ impl QueuePositions {
     /// Returns the accuracy counters of the wait estimates.
     pub(crate) fn accuracy(&self) -> Arc<EwtAccuracy> {
         self.accuracy.clone()
+    }
+
+    /// Returns the summary of a conversation, without a wait estimate.
+    ///
+    /// The position is exact near the head of the queue, and otherwise comes from the last scan. A
+    /// conversation that arrived after that scan counts as the last. Counting every position would
+    /// take quadratic time when all waiting customers reconnect.
+    pub(super) fn summary(&self, state: StateAt<'_>, found: &Conversation) -> ConversationSummary {
+        let waits = matches!(found.phase, Phase::Queued(_)) && found.quarantined.is_none();
+        let position = waits.then(|| {
+            let head = state.queued_conversations(&found.queue);
+            let mut head = (1..).zip(head.take(EXACT_POSITIONS_MAX));
+            head.find_map(|(position, id)| (id == found.id).then_some(position))
+                .or_else(|| self.position(state, found).map(u64::from))
+                .unwrap_or_else(|| state.waiting(&found.queue))
+        });
+        convert::summary_at(state, found, position.unwrap_or(0))
     }
 
     /// Returns a waiting conversation's queue position as of the last scan.
@@ -162,10 +184,8 @@ impl QueuePositions {
         let mut scans = self.scans();
         let scan = scans.entry(queue.clone()).or_default();
         let now = state.now();
-        if scan
-            .at
-            .is_none_or(|at| now.since_ms(at) >= SCAN_INTERVAL_MS)
-        {
+        let interval_ms = SCAN_INTERVAL_MS.max(scan.positions.len() as u64 / SCANNED_PER_MS_MAX);
+        if scan.at.is_none_or(|at| now.since_ms(at) >= interval_ms) {
             scan.at = Some(now);
             scan.rescan(state, queue);
             scan.record_outcome(state, queue, &self.accuracy);

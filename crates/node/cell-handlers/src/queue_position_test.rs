@@ -1,5 +1,6 @@
 //! Tests for the queue positions and wait estimates that customers receive.
 
+use acd::testing::TestAcd;
 use proto_api::v1::agent_session_request::Request as Action;
 use proto_api::v1::agent_session_response::Response as AgentResponse;
 use proto_api::v1::stream_conversation_response::Response as CustomerResponse;
@@ -7,7 +8,8 @@ use proto_api::v1::*;
 use requests::StatsDetail;
 use types::ids::CellTime;
 
-use super::queue_position::{GivenEstimate, PositionUpdate};
+use super::convert::StateAt;
+use super::queue_position::{EXACT_POSITIONS_MAX, GivenEstimate, PositionUpdate, QueuePositions};
 use super::test_cell::TestCell;
 use super::test_clients::*;
 
@@ -198,4 +200,28 @@ async fn welcome_estimate(node: &TestCell, id: &str) -> Option<WaitEstimate> {
         panic!("not a welcome")
     };
     welcome.conversation.expect("a summary").wait_estimate
+}
+
+#[test]
+fn positions_behind_the_head_of_a_queue_come_from_the_last_scan() {
+    let mut acd = TestAcd::new();
+    let mut ids = Vec::from_iter((0..EXACT_POSITIONS_MAX + 2).map(|n| acd.open(&format!("c{n}"))));
+    let positions = QueuePositions::default();
+    let position = |acd: &TestAcd, id| {
+        let state = StateAt::at_last_entry(acd.state());
+        positions.summary(state, acd.conversation(id)).position as usize
+    };
+    let (second, last) = (ids[1], ids[ids.len() - 1]);
+    assert_eq!(position(&acd, last), ids.len());
+
+    acd.close_by(ids[0], acd::testing::supervisor()).unwrap();
+    assert_eq!(position(&acd, second), 1, "the head is exact");
+    assert_eq!(position(&acd, last), ids.len(), "not counted again yet");
+
+    ids[0] = acd.open("new");
+    assert_eq!(position(&acd, ids[0]), ids.len(), "an arrival is the last");
+
+    acd.wait_ms(1_000);
+    acd.open("later");
+    assert_eq!(position(&acd, last), ids.len() - 1);
 }

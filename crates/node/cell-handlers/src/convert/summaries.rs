@@ -16,7 +16,8 @@ use types::ids::{AgentId, ConversationId, QueueId};
 
 use super::StateAt;
 
-/// Returns the summary of a conversation, including its queue position.
+/// Returns the summary of a conversation, including its exact queue position. That takes time in
+/// proportion to the position, so use `QueuePositions::summary` for requests of customers.
 pub(crate) fn conversation_summary(
     state: StateAt<'_>,
     found: &Conversation,
@@ -77,7 +78,12 @@ pub(crate) fn conversation_summaries(
 }
 
 /// Returns the summary of a conversation with the given queue position (0 if it is not queued).
-fn summary_at(state: StateAt<'_>, found: &Conversation, position: u64) -> ConversationSummary {
+/// Returns the summary of a conversation at a known queue position, which is 0 if it is not waiting.
+pub(crate) fn summary_at(
+    state: StateAt<'_>,
+    found: &Conversation,
+    position: u64,
+) -> ConversationSummary {
     let now = state.now();
     let waits = matches!(found.phase, Phase::Queued(_));
     let known = found.attributes.iter().map(|known| CustomerAttribute {
