@@ -166,7 +166,9 @@ fn lift_timers(config: &mut toml::Table) {
         }
     }
     for queue in tables_in(config, "queue") {
-        let steps = queue.get_mut("overflow").and_then(toml::Value::as_array_mut);
+        let steps = queue
+            .get_mut("overflow")
+            .and_then(toml::Value::as_array_mut);
         let steps = steps.into_iter().flatten();
         for (hours, step) in (1..).zip(steps.filter_map(toml::Value::as_table_mut)) {
             step.insert("after".to_owned(), format!("{hours}h").into());

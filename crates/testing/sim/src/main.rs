@@ -357,6 +357,7 @@ fn print_report(params: &RunParams, report: &RunReport, took_s: f64) {
         report.cross_cell.requests,
         report.cross_cell.reservations
     );
+    println!("entries with several messages: {}", report.batches);
     let [done, refused, unknown] = report.calls;
     println!("calls: {done} succeeded, {refused} refused, {unknown} unknown");
     print_linearizability(&report.linearizability);

@@ -75,6 +75,8 @@ pub struct RunReport {
     pub cells: usize,
     /// Routing traffic between cells.
     pub cross_cell: CrossCellTraffic,
+    /// Number of log entries that stored more than one message.
+    pub batches: u64,
     /// Number of faults injected, by kind.
     pub faults: BTreeMap<FaultKind, u64>,
     /// Number of processes that exited by themselves, by reason.
@@ -621,6 +623,7 @@ impl Simulation {
             elections: checker.groups(|groups| groups.elections()),
             cells: checker.groups(|groups| groups.running_cell_count()),
             cross_cell: checker.groups(|groups| groups.cross_cell),
+            batches: checker.groups(|groups| groups.batches),
             faults: self.faults.counts.clone(),
             exits: self.exits.clone(),
             conversations: checker.guarantees(|guarantees| guarantees.conversations().len()),

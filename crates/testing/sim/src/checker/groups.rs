@@ -63,6 +63,8 @@ pub struct GroupChecker {
     messages: BTreeSet<String>,
     /// Routing traffic between cells so far.
     pub cross_cell: CrossCellTraffic,
+    /// Number of log entries that stored more than one message.
+    pub batches: u64,
 }
 
 /// Counts the routing traffic between cells, as logged by the requesting cells.
@@ -356,6 +358,7 @@ impl GroupChecker {
         let shown = tracker
             .record_state()
             .and_then(|()| tracker.check_remote_requests());
+        self.batches += u64::from(stored.len() > 1);
         self.messages.extend(stored);
         self.cross_cell = cross_cell;
         match taken {
