@@ -53,7 +53,7 @@ pub(super) async fn log_in(
     site: &str,
 ) -> Result<LogInResponse, Refusal> {
     let mut login = convert::log_in(hello, site)?;
-    login.placement = leader.placement_index(&login.agent)?;
+    login.placement = leader.placement_index(&login.agent).await?;
     let agent = login.agent.clone();
     let done = leader
         .handle

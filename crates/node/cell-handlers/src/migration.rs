@@ -7,6 +7,7 @@
 //! `topology` decides what moves, and the ACD's `TakeRegion` command applies it.
 
 use std::ops::ControlFlow;
+use std::time::Duration;
 
 use acd::command::{CUSTOMERS_MAX, Command, GiveAgents, Open, TakeRegion};
 use codec::cell::migration;
@@ -19,6 +20,7 @@ use proto_internal::raft::v1::{
 };
 use requests::errors::{RefusalExt as _, acd_refusal as refused_by_domain, internal, refusal};
 use requests::limits;
+use tokio::time::{sleep, timeout};
 use topology::home::AgentPlacement;
 use types::ids::{AccountId, AgentId, CellId, CustomerKey, LogIndex, SiteId};
 
@@ -35,6 +37,11 @@ const PREVIOUS_CELL_TIMEOUT_MS: u64 = 1_500;
 /// How long an agent who is being moved to another cell should wait before retrying a login, in
 /// milliseconds.
 const AGENT_MIGRATION_RETRY_MS: u64 = 250;
+/// How long a login waits for a forming cluster to settle the agent's cell. Forming normally ends
+/// milliseconds after the first cell can serve.
+const FORMING_WAIT: Duration = Duration::from_secs(1);
+/// Interval between two checks during that wait.
+const FORMING_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 impl LeaderHandler {
     /// Hands a region (the customers of one site's channel accounts) over to another cell.
@@ -170,14 +177,19 @@ impl LeaderHandler {
     ///
     /// Returns a refusal with a retry hint if, as far as this node knows, the agent belongs to
     /// another cell or may still be assigned to one without a handover.
-    pub(super) fn placement_index(&self, agent: &AgentId) -> Result<LogIndex, Refusal> {
+    pub(super) async fn placement_index(&self, agent: &AgentId) -> Result<LogIndex, Refusal> {
         let Some(peers) = &self.peers else {
             return Ok(LogIndex(0));
         };
         // Check this first, so that the placement cannot come from an earlier, provisional state.
-        let is_provisional = peers.locator.is_agent_placement_provisional(agent);
+        let settled = timeout(FORMING_WAIT, async {
+            while peers.locator.is_agent_placement_provisional(agent) {
+                sleep(FORMING_CHECK_INTERVAL).await;
+            }
+        });
+        let is_settled = settled.await.is_ok();
         let AgentPlacement { cell, since } = peers.locator.agent_placement(agent.as_str());
-        if cell == self.cell && !is_provisional {
+        if cell == self.cell && is_settled {
             return Ok(since);
         }
         Err(refused_by_domain(&acd::refusal::Refusal::WrongCell {

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use acd::command::{Command, TakeRegion};
 use ports::{CallResult, LeaderClient, OpenedStream};
-use proto_api::v1::{ErrorReason, OpenRequest, Refusal};
+use proto_api::v1::{AgentStatus, ErrorReason, LogInRequest, OpenRequest, Refusal};
 use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest};
 use requests::errors::{internal, not_leader};
 use tokio::time::{Duration, Instant, sleep};
-use types::ids::CellId;
+use types::ids::{AgentId, CellId};
 
 use super::test_cell::{CELL, TestCell};
-use crate::SingleCell;
+use crate::{CellLocator, SingleCell};
 
 /// The time that the leader has for one call, in milliseconds: the client SDK's timeout per
 /// attempt, minus the time that the edge reserves for delivering the response.
@@ -79,4 +79,56 @@ async fn open_fails_within_one_attempt_if_previous_cell_has_no_leader() {
     assert_eq!(refused.reason(), ErrorReason::QuorumLost, "{refused:?}");
     assert!(refused.retry_after_ms > 0, "the refusal has a retry hint");
     assert!(begun.elapsed() <= Duration::from_millis(ATTEMPT_MS / 2));
+}
+
+/// A cluster that is forming until the given time, and places every agent in `CELL`.
+struct FormingUntil(Instant);
+
+impl CellLocator for FormingUntil {
+    fn cell_for_customer(&self, _account: &str, _customer: &str) -> Result<CellId, Refusal> {
+        Ok(CELL)
+    }
+
+    fn cell_for_agent(&self, _agent: &str) -> CellId {
+        CELL
+    }
+
+    fn is_agent_placement_provisional(&self, _agent: &AgentId) -> bool {
+        Instant::now() < self.0
+    }
+
+    fn default_cell(&self) -> CellId {
+        CELL
+    }
+
+    fn cells(&self) -> Vec<CellId> {
+        vec![CELL]
+    }
+
+    fn cell_name(&self, cell: CellId) -> String {
+        cell.to_string()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn agent_cannot_sign_in_until_a_forming_cluster_has_settled_their_cell() {
+    let mut node = TestCell::start().await;
+    let forming = FormingUntil(Instant::now() + Duration::from_millis(1_500));
+    node.leader = node
+        .leader
+        .with_peers(Arc::new(forming), Arc::new(Leaderless));
+    let hello = LogInRequest {
+        request_id: "l1".into(),
+        agent: "ana".into(),
+        device_id: "desk".into(),
+        status: Some(AgentStatus {
+            ready: true,
+            reason: String::new(),
+        }),
+        session: 0,
+    };
+    let log_in = || crate::agent_session::log_in(&node.leader, &hello, "fra");
+    let refusal = log_in().await.unwrap_err();
+    assert_eq!(refusal.reason(), ErrorReason::MigrationInProgress);
+    log_in().await.expect("the retry waits briefly");
 }
