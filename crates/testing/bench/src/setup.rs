@@ -43,10 +43,16 @@ impl BenchDir {
 }
 
 /// Returns the requested directory, creating it if necessary, or a new temporary directory. Fails
-/// if the directory is not on a disk.
+/// if the directory is not empty or not on a disk.
 pub fn data_dir(requested: Option<&Path>) -> anyhow::Result<BenchDir> {
     if let Some(path) = requested {
         std::fs::create_dir_all(path).with_context(|| format!("cannot use {}", path.display()))?;
+        if std::fs::read_dir(path)?.next().is_some() {
+            bail!(
+                "{} is not empty; name a new directory with --data",
+                path.display()
+            );
+        }
         if !usage::is_on_disk(path) {
             bail!(
                 "{} is on an in-memory file system, so fsync timings would be meaningless",
@@ -185,6 +191,14 @@ fn tables_in<'a>(config: &'a mut toml::Table, section: &str) -> Vec<&'a mut toml
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn used_data_directory_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::create_dir(dir.path().join("fra-n1")).unwrap();
+        let error = data_dir(Some(dir.path())).err().unwrap();
+        assert!(error.to_string().contains("is not empty"), "{error}");
+    }
 
     #[test]
     fn sample_configuration_stays_valid_with_any_limits() {
