@@ -54,8 +54,7 @@ impl Default for Threads {
     /// Uses half the CPUs for `raft` (at most two), all CPUs but one for `edge`, and one thread for
     /// `compute`.
     ///
-    /// On two CPUs, a second thread in either executor only competes with the other executor, and
-    /// lowers the throughput of `antiphon-bench messages`.
+    /// On two CPUs, a second thread in either executor would compete with the other executor.
     fn default() -> Self {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
