@@ -20,8 +20,8 @@ use crate::convert::{self, StateAt};
 
 /// How long the result of a queue scan is cached, in milliseconds.
 const SCAN_INTERVAL_MS: u64 = 1_000;
-/// A queue with more than this many conversations per millisecond of `SCAN_INTERVAL_MS` is scanned
-/// less often, so that scans take a bounded share of the time.
+/// Maximum mean scan rate of one queue, in conversations per millisecond. A queue of more than
+/// 100,000 conversations is therefore scanned less than once per second.
 const SCANNED_PER_MS_MAX: u64 = 100;
 /// Number of conversations at the head of a queue whose positions are counted for each request.
 pub(super) const EXACT_POSITIONS_MAX: usize = 512;

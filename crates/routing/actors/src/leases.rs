@@ -12,7 +12,7 @@ use types::ids::{AgentId, NodeId, Session};
 /// The timeouts of one agent's presence lease, in milliseconds since the last heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaseTimeouts {
-    /// The interval between heartbeats. An agent who has been silent for less is alive.
+    /// The interval between heartbeats. An agent who has been silent for less is not lost.
     pub heartbeat_ms: u64,
     /// Time without a heartbeat after which the agent is suspect and gets no new offers.
     pub suspect_ms: u64,
