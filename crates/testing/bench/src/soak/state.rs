@@ -69,6 +69,7 @@ impl Connected {
 pub struct Failure {
     reason: &'static str,
     message: String,
+    pub is_retryable: bool,
 }
 
 impl Failure {
@@ -77,6 +78,7 @@ impl Failure {
         Self {
             reason: ended.map_or("STREAM_CLOSED", |it| client::reason_name(it.reason())),
             message: "the server closed the stream".to_owned(),
+            is_retryable: true,
         }
     }
 
@@ -91,6 +93,7 @@ impl From<CallError> for Failure {
         Self {
             reason: error.reason_name(),
             message: error.to_string(),
+            is_retryable: error.is_retryable(),
         }
     }
 }
@@ -106,6 +109,7 @@ impl From<Elapsed> for Failure {
         Self {
             reason: "TIMED_OUT",
             message: elapsed.to_string(),
+            is_retryable: true,
         }
     }
 }
