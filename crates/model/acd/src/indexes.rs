@@ -144,6 +144,8 @@ pub struct CellIndexes {
     pub(crate) deadlines: BTreeSet<(CellTime, LogIndex)>,
     pub(crate) agent_deadlines: BTreeSet<(CellTime, AgentId)>,
     pub(crate) offers: BTreeMap<OfferKey, LogIndex>,
+    /// The conversations with an open offer that prefer an agent, ordered by that agent.
+    pub(crate) offered_preferring: BTreeSet<(AgentId, LogIndex)>,
     pub(crate) queues: BTreeMap<QueueId, QueueIndex>,
     pub(crate) agents: BTreeMap<AgentId, AgentIndex>,
     pub(crate) classes: RoutingClasses,
@@ -214,6 +216,8 @@ pub(crate) struct ConversationEntries {
     holder: Option<Holder>,
     /// Additional agents who have a simultaneous offer.
     other_holders: Vec<Holder>,
+    /// The preferred agent, while the conversation has an open offer.
+    offered_preferring: Option<AgentId>,
     backlog_entry: Option<BacklogEntry>,
 }
 
@@ -281,6 +285,10 @@ impl ConversationEntries {
             },
             holder,
             other_holders,
+            offered_preferring: match &conversation.phase {
+                Phase::Offered(offered) => offered.prefer.clone(),
+                _ => None,
+            },
             backlog_entry: BacklogEntry::from_conversation(conversation),
         }
     }
@@ -413,6 +421,10 @@ impl State {
         if let Some(backlog_entry) = &entries.backlog_entry {
             self.indexes.ended.remove(entries.key.index, backlog_entry);
         }
+        if let Some(agent) = entries.offered_preferring.clone() {
+            let key = (agent, entries.key.index);
+            self.indexes.offered_preferring.remove(&key);
+        }
         for holder in entries.holders() {
             if let Some(offer) = &holder.offer {
                 self.indexes.offers.remove(offer);
@@ -460,6 +472,10 @@ impl State {
         }
         if let Some(backlog_entry) = &entries.backlog_entry {
             self.indexes.ended.insert(entries.key.index, backlog_entry);
+        }
+        if let Some(agent) = entries.offered_preferring.clone() {
+            let key = (agent, entries.key.index);
+            self.indexes.offered_preferring.insert(key);
         }
         for holder in entries.holders() {
             if let Some(offer) = holder.offer {

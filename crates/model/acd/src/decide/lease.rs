@@ -43,6 +43,14 @@ impl State {
         found.filter_map(|index| self.conversations.get(index).map(|found| &**found))
     }
 
+    /// Returns the conversations with an open offer that prefer this agent. After an outage, all
+    /// agents return at once, so this must not scan the other offers.
+    fn offered_preferring(&self, name: &AgentId) -> impl Iterator<Item = &Conversation> {
+        let keys = (name.clone(), LogIndex(0))..=(name.clone(), LogIndex(u64::MAX));
+        let found = self.indexes.offered_preferring.range(keys);
+        found.filter_map(|(_, index)| self.conversations.get(index).map(|found| &**found))
+    }
+
     /// Returns how long, in milliseconds, an agent may be silent before the leader proposes
     /// `Suspect`. `our_fault` means that the agent's edge is unreachable.
     pub fn suspect_timeout_ms(&self, our_fault: bool) -> u64 {
@@ -462,7 +470,7 @@ fn reclaim_offered(batch: &mut EventBatch<'_>, name: &AgentId, mut load: Load) {
         return;
     };
     let state = batch.state;
-    for conversation in state.all_offered() {
+    for conversation in state.offered_preferring(name) {
         let Phase::Offered(offered) = &conversation.phase else {
             continue;
         };

@@ -243,7 +243,7 @@ fn first_mismatched_index(state: &State, fresh: &State) -> Option<&'static str> 
     if have.deadlines != want.deadlines || have.agent_deadlines != want.agent_deadlines {
         return Some("deadlines");
     }
-    if have.offers != want.offers {
+    if have.offers != want.offers || have.offered_preferring != want.offered_preferring {
         return Some("offers");
     }
     if have.ended != want.ended {
