@@ -16,6 +16,7 @@ mod hours;
 pub mod intake_rules;
 mod limits;
 mod overflow;
+mod pacing;
 mod plans;
 mod reconcile;
 mod run;

@@ -25,12 +25,13 @@ use proto_internal::raft::v1::{
     AgentPresenceQuery, AgentPresenceRequest, CellLoadRequest, ForwardCall, WorkKind,
 };
 use records::Records;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use types::ids::{AgentId, CellId, CellTime, QueueId, SiteId};
 
 use crate::cell_selection::WorkCategory;
 use crate::ewt::QueueRates;
+use crate::pacing::Pacer;
 use crate::plans::AgentPlans;
 use crate::step::{
     ActionOutcome, CompletionContext, POLL_INTERVAL_MS, Router, RouterAction, RouterInputs,
@@ -131,28 +132,44 @@ struct RouterTask {
 impl RouterTask {
     async fn run(mut self) {
         let mut applied = self.deps.handle.view().applied();
+        let mut pacer = Pacer::default();
         loop {
+            let began = Instant::now();
             self.poll();
             let now = Instant::now();
             let poll_at = now + Duration::from_millis(POLL_INTERVAL_MS);
             let now_ms = self.now_ms();
             let sleep_ms = self.router.next_poll_ms(now_ms) - now_ms;
             let round_at = now + Duration::from_millis(sleep_ms.max(POLL_INTERVAL_MS));
+            let pause = pacer.pause_after(began.elapsed());
             tokio::select! {
                 biased;
                 () = self.deps.stop.cancelled() => return,
-                Some((action, outcome)) = self.in_flight.next() => {
-                    let random = self.deps.env.random.next_u64();
-                    let at = CompletionContext { now_ms: self.now_ms(), random };
-                    self.router.complete(action, outcome, at);
-                }
+                Some(completed) = self.in_flight.next() => self.complete(completed),
                 changed = async {
                     sleep_until(poll_at).await;
                     applied.changed().await
                 } => if changed.is_err() { return },
                 () = sleep_until(round_at) => {}
             }
+            if let Some(pause) = pause {
+                self.complete_until(now + pause).await;
+            }
         }
+    }
+
+    /// Keeps the actions running until `deadline`, without starting new ones.
+    async fn complete_until(&mut self, deadline: Instant) {
+        while let Ok(Some(completed)) = timeout_at(deadline, self.in_flight.next()).await {
+            self.complete(completed);
+        }
+        sleep_until(deadline).await;
+    }
+
+    fn complete(&mut self, (action, outcome): (RouterAction, ActionOutcome)) {
+        let (now_ms, random) = (self.now_ms(), self.deps.env.random.next_u64());
+        let at = CompletionContext { now_ms, random };
+        self.router.complete(action, outcome, at);
     }
 
     /// Starts all actions that are due. Does nothing unless this node is serving the cell.
