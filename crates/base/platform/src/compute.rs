@@ -14,6 +14,9 @@ use tokio::sync::{Semaphore, oneshot};
 /// Maximum number of queued or running jobs per pool, enough for one snapshot and tens of small
 /// jobs. Callers wait when the pool is full.
 const QUEUED_JOBS_MAX: usize = 64;
+/// The nice value of a background thread. It gets about a tenth of a contended core.
+#[cfg(target_os = "linux")]
+const BACKGROUND_NICE: i32 = 10;
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -50,6 +53,14 @@ impl Compute {
     /// simulation, which must control every thread.
     pub fn inline() -> Self {
         Self { pool: None }
+    }
+
+    /// Lowers the scheduling priority of a pool with one thread, and of the threads that its later
+    /// jobs start. Does nothing for an inline pool, or on other systems than Linux.
+    pub async fn lower_priority(&self) {
+        if self.pool.is_some() {
+            self.run(lower_thread_priority).await;
+        }
     }
 
     /// Runs `job` and returns its result. If the job panics, the panic resumes in the caller. Once
@@ -101,6 +112,13 @@ impl Pool {
     }
 }
 
+/// Only Linux has a nice value for each thread.
+fn lower_thread_priority() {
+    // This fails only if the priority is already lower.
+    #[cfg(target_os = "linux")]
+    let _ = rustix::process::setpriority_process(Some(rustix::thread::gettid()), BACKGROUND_NICE);
+}
+
 fn worker_loop(queue: &Mutex<mpsc::Receiver<Job>>) {
     loop {
         // Blocking while holding the lock is intentional: one idle thread waits on the queue and
@@ -121,6 +139,17 @@ mod tests {
     async fn pool_and_inline_compute_return_the_same_result() {
         assert_eq!(Compute::inline().run(|| 6 * 7).await, 42);
         assert_eq!(Compute::threads(2).unwrap().run(|| 6 * 7).await, 42);
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn lower_priority_affects_the_pool_but_not_the_caller() {
+        let nice = || rustix::process::getpriority_process(Some(rustix::thread::gettid())).unwrap();
+        let (before, pool) = (nice(), Compute::threads(1).unwrap());
+        pool.lower_priority().await;
+        Compute::inline().lower_priority().await;
+        assert!(pool.run(nice).await >= BACKGROUND_NICE);
+        assert_eq!(nice(), before);
     }
 
     #[tokio::test]

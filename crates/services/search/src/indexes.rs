@@ -242,6 +242,8 @@ async fn run<I: Indexer>(
     let Ok(pool) = context.env.indexes.compute() else {
         return;
     };
+    // On a busy node, indexing yields to conversations and archiving.
+    pool.lower_priority().await;
     let mut searches = running.searches.subscribe();
     loop {
         let (number, started) = (*searches.borrow_and_update(), Instant::now());
