@@ -183,7 +183,9 @@ impl Soak {
 
     /// Counts a failure, and prints it if it is the first of its kind.
     pub fn count_failure(&self, action: &str, failure: impl Into<Failure>) {
-        let Failure { reason, message } = failure.into();
+        let Failure {
+            reason, message, ..
+        } = failure.into();
         let mut state = self.state();
         let count = state.errors.entry(format!("{action}: {reason}"));
         let count = count.or_default();
