@@ -268,14 +268,29 @@ impl OpenLoop {
 
     async fn read(self: Arc<Self>, mut responses: Streaming<api::StreamConversationResponse>) {
         use stream_conversation_response::Response;
-        while let Ok(Some(message)) = responses.message().await {
+        let reason = loop {
+            let message = match responses.message().await {
+                Ok(Some(message)) => message,
+                Ok(None) => break "the server closed it".to_owned(),
+                Err(status) => break format!("{status:?}"),
+            };
             match message.response {
+                Some(Response::Ended(ended)) => {
+                    break client::reason_name(ended.reason()).to_owned();
+                }
                 Some(Response::Sent(sent)) => self.on_ack(&sent.request_id),
                 Some(Response::Refused(_)) => self.recorded().outcomes.refused += 1,
                 _ => {}
             }
+        };
+        let ended = &mut self.recorded().outcomes.streams_ended;
+        *ended += 1;
+        if *ended == 1 {
+            eprintln!(
+                "a stream ended after {:.1?}: {reason}",
+                self.began.elapsed()
+            );
         }
-        self.recorded().outcomes.streams_ended += 1;
     }
 
     fn on_ack(&self, request_id: &str) {
