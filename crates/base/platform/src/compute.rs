@@ -56,7 +56,7 @@ impl Compute {
     }
 
     /// Lowers the scheduling priority of a pool with one thread, and of the threads that its later
-    /// jobs start. Does nothing for an inline pool, or on other systems than Linux.
+    /// jobs start. Does nothing for an inline pool, or on systems other than Linux.
     pub async fn lower_priority(&self) {
         if self.pool.is_some() {
             self.run(lower_thread_priority).await;
@@ -112,7 +112,7 @@ impl Pool {
     }
 }
 
-/// Only Linux has a nice value for each thread.
+/// Lowers the calling thread's priority. Only Linux has a nice value for each thread.
 fn lower_thread_priority() {
     // This fails only if the priority is already lower.
     #[cfg(target_os = "linux")]

@@ -1,4 +1,4 @@
-//! Limits the share of its thread that the router spends on polls.
+//! Limits the CPU time that the router spends on polls.
 //!
 //! A poll reads every pending message, and every completed action triggers one. With thousands of
 //! messages, unpaced polls would occupy the thread that also receives the agents' heartbeats. More

@@ -45,7 +45,7 @@ pub async fn run(soak: Arc<Soak>, channel: AuthChannel, slot: usize) {
     }
 }
 
-/// Runs one conversation from start to end. Returns `None` if a step was refused for good.
+/// Runs one conversation from start to end. Returns `None` if a step fails permanently.
 async fn converse(
     soak: &Soak,
     stub: &ConversationStub,
@@ -106,7 +106,7 @@ async fn converse(
     Some(())
 }
 
-/// Repeats `attempt` until it succeeds or fails for good, and counts each failure.
+/// Repeats `attempt` until it succeeds or fails permanently, and counts each failure.
 async fn retry<T, F: Future<Output = Result<T, Failure>>>(
     soak: &Soak,
     slot: usize,
@@ -133,6 +133,7 @@ async fn retry<T, F: Future<Output = Result<T, Failure>>>(
 /// Returns the delay before a retry. It is spread over a range that doubles with each failure.
 fn backoff(slot: usize, failures: usize) -> Duration {
     let range_ms = BACKOFF_MS_MAX >> 3_usize.saturating_sub(failures);
+    // Multiplying by a prime scatters neighboring slots over the range.
     Duration::from_millis(((slot + failures) * 7_919 % range_ms) as u64)
 }
 
