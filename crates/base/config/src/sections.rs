@@ -210,7 +210,7 @@ crate::keys::declare! {
     /// Raft snapshots and log compaction.
     raft: RaftConfig {
         /// A Raft group takes a snapshot once its log has grown by this many MiB since the last
-        /// snapshot, and by at least twice that snapshot's size.
+        /// snapshot, and by at least twice that snapshot's size. An entry counts as at least 1 KiB.
         snapshot_threshold_mib: u32 = 256, range(0, 65_536);
         /// The number of log entries that a Raft group retains before its snapshot, so slightly
         /// lagging members can catch up from the log.

@@ -201,9 +201,9 @@ async fn a_node_behind_the_purged_log_catches_up_by_snapshot() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn snapshot_is_taken_automatically_when_the_log_grows() {
+async fn snapshot_is_taken_automatically_after_many_small_entries() {
     let options = GroupOptions {
-        snapshot_log_bytes: 256,
+        snapshot_log_bytes: 8 * 1024,
         ..GroupOptions::default()
     };
     let cluster = Cluster::three_voters_with(options).await;
@@ -219,6 +219,29 @@ async fn snapshot_is_taken_automatically_when_the_log_grows() {
     tokio::time::timeout(TEST_TIMEOUT, taken)
         .await
         .expect("no snapshot was taken");
+}
+
+#[tokio::test(start_paused = true)]
+async fn other_tasks_run_while_a_backlog_is_applied() {
+    let cluster = Cluster::three_voters().await;
+    let first = cluster.commit(b"one").await;
+    let (leader, term) = cluster.leader().await;
+    let group = &cluster.nodes[&leader].group;
+    let mut applied = group.applied();
+    let observer = async {
+        let (mut seen, mut step_max) = (first, 0);
+        while seen < first + 32 {
+            let now = *applied.wait_for(|index| *index > seen).await.unwrap();
+            (seen, step_max) = (now, step_max.max(now - seen));
+        }
+        step_max
+    };
+    let command = Bytes::from(vec![b'x'; 16 * 1024]);
+    let proposals = (0..32).map(|_| group.propose(term, command.clone()));
+    let (step_max, committed) = tokio::join!(observer, futures::future::try_join_all(proposals));
+    committed.unwrap();
+    // A slice has four of these entries, and the observer may miss the end of one slice.
+    assert!(step_max <= 8, "{step_max} entries without a yield");
 }
 
 #[tokio::test(start_paused = true)]

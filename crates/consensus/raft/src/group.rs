@@ -58,7 +58,7 @@ pub struct GroupOptions {
     /// which is 4 MiB at 1 KiB each.
     pub proposals_max: usize,
     /// Bytes logged since the last snapshot that trigger a new one, provided they also exceed twice
-    /// the size of that snapshot. Defaults to 256 MiB.
+    /// the size of that snapshot. An entry counts as at least 1 KiB. Defaults to 256 MiB.
     pub snapshot_log_bytes: u64,
     /// Number of entries retained after compaction, so that slightly lagging followers do not need
     /// a snapshot. Defaults to 10,000.

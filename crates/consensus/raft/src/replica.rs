@@ -49,9 +49,14 @@ use crate::wire;
 pub(crate) type RaftMetricsReceiver =
     <<AlignedTickRuntime as AsyncRuntime>::Watch as Watch>::Receiver<RaftMetrics<Types>>;
 
-/// Maximum number of entries applied between flushes of the state machine's output, so that a long
-/// batch publishes its output promptly.
-const FLUSH_ENTRIES_MAX: usize = 1_024;
+/// The minimum weight of an entry, in bytes. See [`entry_weight`].
+const ENTRY_WEIGHT_BYTES_MIN: u64 = 1_024;
+/// The weight of entries after which the replica flushes its output and yields to other tasks: 64
+/// small entries, or about one full batch of messages.
+///
+/// Heartbeats are handled on the same executor. Applying a long backlog without yielding would delay
+/// them beyond the leader lease, especially while a snapshot forces each record to be copied on write.
+const APPLY_SLICE_BYTES: u64 = 64 * 1_024;
 
 /// Exposes the running hash of a Raft group's log to its state machine.
 struct GroupLogChain(GroupLog);
@@ -70,7 +75,7 @@ pub(crate) struct ReplicaShared {
     pub(crate) applied_leader: watch::Sender<Option<LeaderId>>,
     /// Why the replica has stopped applying entries, if it has.
     pub(crate) halted: watch::Sender<Option<Arc<Halt>>>,
-    /// Bytes of entries applied since the last snapshot.
+    /// The total [`entry_weight`] of the entries applied since the last snapshot, in bytes.
     pub(crate) bytes_since_snapshot: AtomicU64,
     /// The size of the last snapshot in bytes.
     pub(crate) snapshot_bytes: AtomicU64,
@@ -280,6 +285,9 @@ pub(crate) struct Replica {
     membership: StoredMembership,
     /// The last known current snapshot.
     current: Option<storage::Snapshot>,
+    /// The weight of the entries applied since the last yield. It spans calls to `apply`, which
+    /// openraft makes back to back when commits are queued.
+    slice_bytes: u64,
     pub(crate) context: ReplicaContext,
     pub(crate) shared: Arc<ReplicaShared>,
 }
@@ -298,6 +306,7 @@ impl Replica {
             applied: None,
             membership: StoredMembership::default(),
             current: None,
+            slice_bytes: 0,
             context,
             shared,
         }
@@ -311,10 +320,9 @@ impl Replica {
         if let Some(membership) = openraft::entry::RaftEntry::get_membership(entry) {
             self.membership = StoredMembership::new(Some(entry.log_id), membership);
         }
-        self.shared.bytes_since_snapshot.fetch_add(
-            entry.payload.encoded().len() as u64 + store_overhead(),
-            Ordering::Relaxed,
-        );
+        self.shared
+            .bytes_since_snapshot
+            .fetch_add(entry_weight(entry), Ordering::Relaxed);
         let command = entry.payload.command()?;
         let again = mutant!(ApplyTwice) && self.shared.installed.lock().take().is_some();
         let at = LogPosition {
@@ -485,9 +493,10 @@ impl Replica {
     }
 }
 
-/// Returns the approximate number of bytes that the log stores per entry in addition to its body.
-const fn store_overhead() -> u64 {
-    64
+/// Estimates the work of applying an entry, in bytes. A small entry counts as more than its size,
+/// because each entry has a fixed cost.
+fn entry_weight(entry: &Entry) -> u64 {
+    (entry.payload.encoded().len() as u64).max(ENTRY_WEIGHT_BYTES_MIN)
 }
 
 /// Reads all chunks of a stored snapshot.
@@ -543,8 +552,11 @@ impl RaftStateMachine<Types> for Replica {
         while let Some((entry, responder)) = entries.try_next().await? {
             let reply = self.apply_one(&entry).await;
             replies.push((responder, entry.payload.command().is_some(), reply));
-            if replies.len() == FLUSH_ENTRIES_MAX {
+            self.slice_bytes += entry_weight(&entry);
+            if self.slice_bytes >= APPLY_SLICE_BYTES {
+                self.slice_bytes = 0;
                 self.end_batch(&mut replies);
+                tokio::task::yield_now().await;
             }
         }
         self.end_batch(&mut replies);
