@@ -362,6 +362,8 @@ mod tests {
                 .unwrap();
         }
         writer.commit("4").unwrap();
+        // The replaced document starts a merge, which creates and deletes files in the background.
+        writer.writer.wait_merging_threads().unwrap();
     }
 
     fn found(index: &Index, text: &str, any_word: bool, filters: &[Vec<String>]) -> String {
