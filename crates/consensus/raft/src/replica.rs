@@ -245,12 +245,11 @@ impl ReplicaContext {
         let mut writer = begun.map_err(io::Error::other)?;
         let mut state = frozen.state;
         loop {
-            let encoding = self.compute.run(move || {
-                let chunk = state.next_chunk();
-                (state, chunk)
-            });
-            let (rest, chunk) = encoding.await;
-            let Some(chunk) = chunk else { break };
+            // After the last chunk, the view is also freed on the compute pool.
+            let encode = move || state.next_chunk().map(|chunk| (state, chunk));
+            let Some((rest, chunk)) = self.compute.run(encode).await else {
+                break;
+            };
             writer.write(chunk.into()).await.map_err(io::Error::other)?;
             state = rest;
         }

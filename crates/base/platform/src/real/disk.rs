@@ -177,7 +177,8 @@ impl Disk for RealDisk {
             DiskQueue::Bulk => self.bulk.clone(),
         };
         let file = Arc::new(OpenFile {
-            file,
+            file: Some(file),
+            closer: self.bulk.clone(),
             path: path.to_owned(),
             trailer_error: Mutex::new(None),
         });
@@ -267,11 +268,24 @@ fn names_in(dir: &Path, wanted: fn(&FileType) -> bool) -> io::Result<Vec<String>
 }
 
 struct OpenFile {
-    file: File,
+    /// `None` only while this value is being dropped.
+    file: Option<File>,
+    /// The thread that closes the file.
+    closer: Worker,
     path: PathBuf,
     /// An error from writing a commit's trailer (the bytes written after its sync). No caller
     /// awaits that write, so the next operation returns the error.
     trailer_error: Mutex<Option<io::Error>>,
+}
+
+impl Drop for OpenFile {
+    /// Closing a deleted file frees its blocks, which takes hundreds of milliseconds for a large
+    /// snapshot. That would delay the heartbeats of the Raft thread that releases the snapshot.
+    fn drop(&mut self) {
+        let file = self.file.take();
+        // If the queue is full, the rejected job closes the file on this thread.
+        drop(self.closer.jobs.try_send(Box::new(move || drop(file))));
+    }
 }
 
 struct RealFile {
@@ -291,6 +305,10 @@ impl RealFile {
 }
 
 impl OpenFile {
+    fn file(&self) -> io::Result<&File> {
+        self.file.as_ref().ok_or_else(|| Errno::BADF.into())
+    }
+
     fn guarded<T>(
         &self,
         operation: &'static str,
@@ -299,11 +317,12 @@ impl OpenFile {
         if let Some(error) = self.trailer_error.lock().take() {
             return Err(with_path_context(error, "write", &self.path));
         }
-        job(&self.file).map_err(|error| with_path_context(error, operation, &self.path))
+        job(self.file()?).map_err(|error| with_path_context(error, operation, &self.path))
     }
 
     fn write_trailer(&self, offset: u64, trailer: &Bytes) {
-        if let Err(error) = write_all_at(&self.file, trailer, offset) {
+        let written = self.file().and_then(|it| write_all_at(it, trailer, offset));
+        if let Err(error) = written {
             *self.trailer_error.lock() = Some(error);
         }
     }
@@ -394,6 +413,31 @@ mod tests {
         assert_eq!(file.read_at(0, 100).await.unwrap(), &b"\0\0\0\0abc!"[..]);
         assert_eq!(disk.list(dir.path()).await.unwrap(), ["log"]);
         assert!(disk.free_space(dir.path()).await.unwrap() > 0);
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn dropped_file_is_closed_on_the_bulk_thread() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().canonicalize().unwrap().join("snapshot");
+        let is_open = || {
+            let mut descriptors = fs::read_dir("/proc/self/fd").unwrap().flatten();
+            descriptors.any(|it| fs::read_link(it.path()).is_ok_and(|target| target == path))
+        };
+        let disk = RealDisk::start().unwrap();
+        let open = OpenFileOptions {
+            create: CreateMode::New,
+            queue: DiskQueue::Commit,
+        };
+        let file = disk.open(&path, open).await.unwrap();
+        let (resume, paused) = oneshot::channel::<()>();
+        let pause = Box::new(move || paused.blocking_recv().unwrap());
+        assert!(disk.bulk.jobs.send(pause).await.is_ok());
+        drop(file);
+        assert!(is_open(), "the caller closed the file");
+        resume.send(()).unwrap();
+        disk.bulk.run(|| Ok(())).await.unwrap();
+        assert!(!is_open());
     }
 
     #[tokio::test]
