@@ -182,6 +182,15 @@ groups:
           summary: "Node {{ $labels.instance }} is not ready to serve clients"
           runbook: "runbook.md#node-not-ready"
 
+      - alert: CellOverloaded
+        expr: sum by (cell) (rate(antiphon_overload_refusals_total[2m])) > 0
+        for: 3m
+        labels:
+          severity: page
+        annotations:
+          summary: "Cell {{ $labels.cell }} is overloaded and refuses new conversations"
+          runbook: "runbook.md#cell-overloaded"
+
   - name: antiphon-disk
     rules:
       - alert: DiskSlow

@@ -322,6 +322,19 @@ tests:
               summary: "No Antiphon node can be scraped"
               runbook: "runbook.md#cluster-down"
 
+  - name: CellOverloaded fires for sustained refusals and not for one burst
+    interval: 15s
+    input_series:
+      - series: 'antiphon_overload_refusals_total{cell="c1", instance="fra"}'
+        values: "0+10x40"
+      - series: 'antiphon_overload_refusals_total{cell="c2", instance="sha"}'
+        values: "0 500x40"
+    promql_expr_test:
+      - expr: count by (cell) (max_over_time(ALERTS{alertname="CellOverloaded", alertstate="firing"}[8m]))
+        eval_time: 8m
+        exp_samples:
+          - { labels: '{cell="c1"}', value: 1 }
+
   - name: DiskSlow uses the 99th percentile of fsync latency
     interval: 15s
     input_series:
