@@ -51,8 +51,8 @@ pub(crate) type RaftMetricsReceiver =
 
 /// The minimum weight of an entry, in bytes. See [`entry_weight`].
 const ENTRY_WEIGHT_BYTES_MIN: u64 = 1_024;
-/// The weight of entries after which the replica flushes its output and yields to other tasks: 64
-/// small entries, or about one full batch of messages.
+/// The replica flushes its output and yields to other tasks each time it has applied entries of this
+/// total [`entry_weight`]. That is 64 small entries, or about one full batch of messages.
 ///
 /// Heartbeats are handled on the same executor. Applying a long backlog without yielding would delay
 /// them beyond the leader lease, especially while a snapshot forces each record to be copied on write.
