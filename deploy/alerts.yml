@@ -147,6 +147,24 @@ groups:
           summary: "The clock of {{ $labels.instance }} differs from its peers by {{ $value }} s"
           runbook: "runbook.md#clock-skew"
 
+      # A single node ends the hold after a day, so a wrong clock must be corrected before then.
+      - alert: DeletionHeld
+        expr: antiphon_deletion_held == 1
+        for: 5m
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $labels.instance }} is not sure of the date, and holds the deletion of expired data"
+          runbook: "runbook.md#deletion-held"
+
+      - alert: NodeStalling
+        expr: increase(antiphon_stalls_total[15m]) > 3
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} stalled more than three times in 15 minutes"
+          runbook: "runbook.md#node-stalling"
+
       - alert: LeaderUnstable
         expr: max by (group) (increase(antiphon_raft_elections_total[5m])) > 3
         labels:
@@ -278,14 +296,25 @@ groups:
           summary: "Cell {{ $labels.cell }} raised the alarm {{ $labels.kind }}"
           runbook: "runbook.md#cell-alarm"
 
-      - alert: RecordQuotaNearlyFull
-        expr: max by (group) (antiphon_record_store_bytes / antiphon_record_store_quota_bytes) > 0.8
-        for: 5m
+      # `antiphon status` warns at the same threshold.
+      - alert: QuotaNearlyFull
+        expr: max by (quota, scope) (antiphon_quota_fill_ratio) >= 0.8
+        for: 1m
         labels:
           severity: ticket
         annotations:
-          summary: "The records of {{ $labels.group }} use {{ $value | humanizePercentage }} of their quota"
-          runbook: "runbook.md#record-quota-nearly-full"
+          summary: "The {{ $labels.quota }} quota of {{ or $labels.scope \"a node\" }} is {{ $value | humanizePercentage }} full"
+          runbook: "runbook.md#quota-nearly-full"
+
+      # Copying after a change of members normally ends sooner.
+      - alert: FilesUnderReplicated
+        expr: antiphon_attachments_under_replicated > 0
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $value }} files of {{ $labels.instance }} have too few copies"
+          runbook: "runbook.md#files-under-replicated"
 
       # The counter is replicated. `min` ignores the jump on a node that is catching up.
       - alert: WorkerMissedEvents
@@ -308,6 +337,24 @@ groups:
           summary: "No site reaches the provider of channel account {{ $labels.account }}"
           runbook: "runbook.md#channel-down"
 
+      - alert: ChannelInboundHeld
+        expr: sum by (account) (antiphon_channel_inbound_held) > 0
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $value }} inbound messages or files of channel account {{ $labels.account }} cannot be stored yet"
+          runbook: "runbook.md#channel-inbound-held"
+
+      - alert: ChannelInboundBlocked
+        expr: max by (account) (antiphon_channel_inbound_blocked) == 1
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "Channel account {{ $labels.account }} takes no messages from its provider"
+          runbook: "runbook.md#channel-inbound-blocked"
+
       - alert: ChannelOutboxGrowing
         expr: |
           sum by (account) (antiphon_channel_outbox_conversations) > 20
@@ -322,10 +369,11 @@ groups:
 
   - name: antiphon-backups
     rules:
-      # Every node reports the catalog. `max` ignores a node whose copy is behind.
+      # Every node reports the catalog. `max` ignores a node whose copy is behind. `abs` catches a
+      # cluster whose date is ahead.
       - alert: BackupStale
         expr: |
-          time() - max(antiphon_backup_last_success_timestamp_seconds)
+          abs(time() - max(antiphon_backup_last_success_timestamp_seconds))
             > 2 * (max(antiphon_backup_interval_seconds) > 0) + 900
         for: 5m
         labels:
@@ -341,6 +389,24 @@ groups:
         annotations:
           summary: "The latest backup failed, or is damaged or incomplete"
           runbook: "runbook.md#backup-failed"
+
+      - alert: BackupDestinationMissing
+        expr: antiphon_backup_destination_missing == 1
+        for: 2m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} does not find the mark of a backup destination"
+          runbook: "runbook.md#backup-destination-missing"
+
+      - alert: CertificateExpiring
+        expr: antiphon_api_certificate_expiring == 1
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The API certificate of {{ $labels.instance }} expires soon or has expired"
+          runbook: "runbook.md#certificate-expiring"
 
       - alert: OutboundPaused
         expr: min(antiphon_outbound_paused) == 1

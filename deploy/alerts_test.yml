@@ -202,6 +202,33 @@ tests:
               summary: "The clock of sha differs from its peers by 0.75 s"
               runbook: "runbook.md#clock-skew"
 
+  - name: DeletionHeld and NodeStalling fire only for a lasting condition
+    interval: 1m
+    input_series:
+      - series: 'antiphon_deletion_held{instance="fra"}'
+        values: "1x10"
+      - series: 'antiphon_deletion_held{instance="sha"}'
+        values: "1 0x9"
+      - series: 'antiphon_stalls_total{instance="fra"}'
+        values: "0+1x10"
+      - series: 'antiphon_stalls_total{instance="sha"}'
+        values: "0 1x9"
+    alert_rule_test:
+      - alertname: DeletionHeld
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { severity: page, instance: fra }
+            exp_annotations:
+              summary: "fra is not sure of the date, and holds the deletion of expired data"
+              runbook: "runbook.md#deletion-held"
+      - alertname: NodeStalling
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { severity: ticket, instance: fra }
+            exp_annotations:
+              summary: "fra stalled more than three times in 15 minutes"
+              runbook: "runbook.md#node-stalling"
+
   - name: SiteDown fires while the site is declared down, even if it can be scraped
     interval: 1m
     input_series:
@@ -460,27 +487,47 @@ tests:
   - name: a record store nears its quota and a worker is overrun
     interval: 15s
     input_series:
-      - series: 'antiphon_record_store_bytes{group="c1", instance="fra"}'
-        values: "850x40"
-      - series: 'antiphon_record_store_quota_bytes{group="c1", instance="fra"}'
-        values: "1000x40"
-      - series: 'antiphon_record_store_bytes{group="control", instance="fra"}'
-        values: "750x40"
-      - series: 'antiphon_record_store_quota_bytes{group="control", instance="fra"}'
-        values: "1000x40"
+      - series: 'antiphon_quota_fill_ratio{quota="records", scope="c1", instance="fra"}'
+        values: "0.85x40"
+      - series: 'antiphon_quota_fill_ratio{quota="records", scope="control", instance="fra"}'
+        values: "0.75x40"
+      - series: 'antiphon_quota_fill_ratio{quota="files", instance="fra"}'
+        values: "0.8x40"
       - series: 'antiphon_worker_missed_events_total{group="c1", worker="webhooks", instance="fra"}'
         values: "0x20 500x20"
       - series: 'antiphon_worker_missed_events_total{group="control", worker="webhooks", instance="fra"}'
         values: "7x40"
     promql_expr_test:
-      - expr: count by (group) (ALERTS{alertname="RecordQuotaNearlyFull", alertstate="firing"})
+      - expr: count by (quota, scope) (ALERTS{alertname="QuotaNearlyFull", alertstate="firing"})
         eval_time: 9m
         exp_samples:
-          - { labels: '{group="c1"}', value: 1 }
+          - { labels: '{quota="records", scope="c1"}', value: 1 }
+          - { labels: '{quota="files"}', value: 1 }
       - expr: count by (group) (ALERTS{alertname="WorkerMissedEvents", alertstate="firing"})
         eval_time: 9m
         exp_samples:
           - { labels: '{group="c1"}', value: 1 }
+
+  - name: files and inbound messages wait for space, and a short wait raises no alert
+    interval: 1m
+    input_series:
+      - series: 'antiphon_attachments_under_replicated{instance="fra"}'
+        values: "3x30"
+      - series: 'antiphon_attachments_under_replicated{instance="iad"}'
+        values: "0x14 900x5 0x10"
+      - series: 'antiphon_channel_inbound_held{account="mail", instance="fra"}'
+        values: "2x30"
+      - series: 'antiphon_channel_inbound_held{account="wechat", instance="fra"}'
+        values: "0x18 1x2 0x10"
+      - series: 'antiphon_channel_inbound_blocked{account="mail", instance="fra"}'
+        values: "0x15 1x15"
+    promql_expr_test:
+      - expr: count by (alertname, instance, account) (ALERTS{alertname=~"FilesUnder.*|ChannelInbound.*", alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="FilesUnderReplicated", instance="fra"}', value: 1 }
+          - { labels: '{alertname="ChannelInboundHeld", account="mail"}', value: 1 }
+          - { labels: '{alertname="ChannelInboundBlocked", account="mail"}', value: 1 }
 
   - name: one provider is down and its outbox grows, while another is only cut off from one node
     interval: 1m
@@ -530,6 +577,28 @@ tests:
           - { labels: '{alertname="BackupFailed"}', value: 1 }
           - { labels: '{alertname="BackupStale"}', value: 1 }
           - { labels: '{alertname="OutboundPaused"}', value: 1 }
+
+  - name: a backup from the future, an unmounted destination and an expiring certificate
+    interval: 1m
+    input_series:
+      - series: 'antiphon_backup_last_success_timestamp_seconds{instance="fra"}'
+        values: "63000000x60"
+      - series: 'antiphon_backup_interval_seconds{instance="fra"}'
+        values: "600x60"
+      - series: 'antiphon_backup_destination_missing{instance="fra"}'
+        values: "0x19 1x40"
+      - series: 'antiphon_api_certificate_expiring{instance="fra"}'
+        values: "0x19 1x40"
+    alert_rule_test:
+      - { alertname: BackupDestinationMissing, eval_time: 19m, exp_alerts: [] }
+      - { alertname: CertificateExpiring, eval_time: 19m, exp_alerts: [] }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertname=~"Backup.*|Certificate.*", alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="BackupDestinationMissing"}', value: 1 }
+          - { labels: '{alertname="BackupStale"}', value: 1 }
+          - { labels: '{alertname="CertificateExpiring"}', value: 1 }
 
   - name: a cluster without a backup schedule is never stale
     interval: 1m

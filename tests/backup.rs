@@ -83,6 +83,8 @@ async fn ensure_refused(machine: &Machine, line: &str, reason: &str) -> anyhow::
 fn backup_files(machine: &Machine) -> anyhow::Result<Vec<(PathBuf, Vec<u8>)>> {
     let mut files = machine.files()?;
     files.retain(|path, _| path.starts_with(machine.path("backups")) && path.is_file());
+    // The destination's mark is not part of any backup.
+    files.retain(|path, _| !path.ends_with("antiphon-backups.id"));
     Ok(files.into_iter().collect())
 }
 
@@ -93,8 +95,8 @@ async fn single_node_says_that_it_has_no_redundancy() -> anyhow::Result<()> {
     let key = fs::read_to_string(machine.path("recovery-key"))?;
     ensure!(key.starts_with("antr_"), "{key}");
     let node = machine.serve("").await?;
-    let status = node.run("status", "").await?;
-    ensure!(status.code == Some(3), "{status:?}");
+    let status = node.run("status --wait healthy", "").await?;
+    ensure!(status.code == Some(0), "{status:?}");
     ensure!(status.stdout.contains("redundancy"), "{status:?}");
     node.kill().await?;
     for (path, content) in machine.files()? {

@@ -10,6 +10,7 @@ use std::path::Path;
 use anyhow::ensure;
 use testkit::cluster::free_port;
 
+use crate::support::TestCluster;
 use crate::support::machine::Machine;
 
 #[tokio::test]
@@ -152,4 +153,16 @@ async fn nodes_that_run_the_same_command_form_a_cluster() -> anyhow::Result<()> 
     let flags = format!("{shared} {}", machines[0].flags("fra"));
     let _replacement = machines[0].serve(&flags).await?;
     nodes[0].ensure_prints("node list", &["fra-n1-r1"]).await
+}
+
+#[tokio::test]
+async fn three_nodes_start_without_a_warning() -> anyhow::Result<()> {
+    let cluster = TestCluster::start().await?;
+    let logs = Vec::from_iter((0..3).map(|at| cluster.log_output(at))).concat();
+    // These report a busy machine, which is a fault that the test cannot rule out.
+    let is_about_load = |line: &&str| line.contains("stalled") || line.contains("not ready yet");
+    let warnings = logs.lines().filter(|line| line.contains("WARN"));
+    let warnings = Vec::from_iter(warnings.filter(|line| !is_about_load(line)));
+    ensure!(warnings.is_empty(), "{warnings:#?}");
+    Ok(())
 }

@@ -33,6 +33,7 @@ pub const METRIC_NAMES: &[&str] = &[
     "recovered_max_ms",
     "reads_failed",
     "leader_changes",
+    "elections",
     "converged_ms",
     "healthy_ms",
     "minority_accepted",
@@ -56,6 +57,7 @@ pub const METRIC_NAMES: &[&str] = &[
     "replies_reordered",
     "repeated_max",
     "not_restored",
+    "records_lost",
 ];
 
 /// The client name in the call history for the reads that fetch every conversation from every node

@@ -60,6 +60,8 @@ pub struct ScenarioReport {
     /// The highest number of leader changes in any one Raft group, including re-elections of the
     /// same node.
     pub leader_changes: usize,
+    /// The number of elections in all Raft groups together.
+    pub elections: usize,
     /// Number of leader changes by Raft group.
     pub leaders_changed: BTreeMap<String, usize>,
     /// Time from the end of the faults until every replica had applied all committed entries.
@@ -104,6 +106,9 @@ pub struct ScenarioReport {
     /// Number of transcript items, customer records and attachments that were acknowledged before a
     /// backup began, and are missing or different after its restore.
     pub not_restored: Option<usize>,
+    /// Number of records and files that were stored before the faults, and are missing or different
+    /// afterward.
+    pub records_lost: Option<usize>,
     /// The metrics of a channel scenario. In JSON, they are keys of the report itself.
     #[serde(flatten)]
     pub channels: Option<ChannelMetrics>,
@@ -187,6 +192,7 @@ impl ScenarioReport {
             "isolated_served_again_max_ms" => known(back, back.max),
             "recovered_max_ms" => known(&self.recovered_ms, self.recovered_ms.max),
             "leader_changes" => count(self.leader_changes),
+            "elections" => count(self.elections),
             "converged_ms" => self.converged_ms,
             "healthy_ms" => self.healthy_ms,
             "minority_accepted" => count(self.minority_accepted),
@@ -205,6 +211,7 @@ impl ScenarioReport {
             "unaffected_p99_ratio" => self.unaffected_p99_ratio,
             "abandon_timeout_error_percent" => self.abandon_timeout_error_percent,
             "not_restored" => self.not_restored.and_then(count),
+            "records_lost" => self.records_lost.and_then(count),
             "detected_ms" => channels?.detected_ms,
             "moved" => count(channels?.moved),
             "misrouted" => count(channels?.misrouted),

@@ -6,6 +6,7 @@
 
 mod operator;
 mod restore;
+mod retention;
 mod upgrade;
 mod verify;
 
@@ -128,6 +129,7 @@ pub async fn run(scenario: &Scenario, options: &Options) -> anyhow::Result<RunOu
     if scenario.actions().any(|it| *it == FaultAction::BackUp) {
         scenario_run.prepare_backup(dir.path()).await?;
     }
+    let records = scenario_run.store_records().await?;
     let (lasted_us, converged) = scenario_run.inject_faults().await?;
     if let Some(channels) = &mut scenario_run.channels {
         channels.stop().await?;
@@ -140,6 +142,7 @@ pub async fn run(scenario: &Scenario, options: &Options) -> anyhow::Result<RunOu
         scenario_run.record_event("transcripts compared with the provider's log".to_owned());
     }
     scenario_run.read_back().await;
+    scenario_run.count_lost_records(&records).await?;
     scenario_run.destroy_and_restore().await;
     scenario_run.verify_replicas().await;
     let mut output = scenario_run.finish(lasted_us).await;
@@ -616,6 +619,7 @@ impl<'r> ScenarioRun<'r> {
         let led = self.monitor.leader_history();
         report.leaders_changed = metrics::leaders_changed(&led, &self.timeline, lasted_us);
         report.leader_changes = report.leaders_changed.values().copied().max().unwrap_or(0);
+        report.elections = report.leaders_changed.values().sum();
         for leads in led {
             let (node, group, at_us) = (leads.node, leads.group, leads.at_us);
             let label = format!("{node} leads {group} in term {}", leads.term);

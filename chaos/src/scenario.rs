@@ -31,6 +31,7 @@ macro_rules! embed {
 /// The built-in scenarios, as pairs of name and TOML text.
 pub(crate) const BUILT_IN: &[(&str, &str)] = embed![
     "leader-killed",
+    "leader-killed-dedicated",
     "two-node-site-leader-killed",
     "site-killed",
     "site-killed-lan",
@@ -44,6 +45,7 @@ pub(crate) const BUILT_IN: &[(&str, &str)] = embed![
     "owner-frozen",
     "owner-frozen-wan",
     "clock-jumps",
+    "clock-far-ahead",
     "power-loss",
     "sync-fails",
     "disk-full",
@@ -62,6 +64,7 @@ pub(crate) const BUILT_IN: &[(&str, &str)] = embed![
     "client-flood",
     "low-bandwidth",
     "restore-from-backup",
+    "short-stalls",
     "mixed-faults",
     "mixed-faults-wan",
 ];

@@ -171,8 +171,8 @@ fn smoke_run_has_same_faults_on_shorter_schedule() {
 #[test]
 fn smoke_run_requires_correctness_but_not_timing() {
     let short = find("leader-killed").unwrap().into_smoke();
-    assert_eq!(short.required.get("served_again_p99_ms"), None);
-    assert_eq!(short.goal["served_again_p99_ms"], 1_500.0);
+    assert_eq!(short.required.get("served_again_max_ms"), None);
+    assert_eq!(short.goal["served_again_max_ms"], 3_000.0);
     assert_eq!(
         (short.required["lost"], short.required["not_served_again"]),
         (0.0, 0.0)

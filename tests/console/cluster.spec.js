@@ -60,6 +60,17 @@ test("an admin drains and resumes a site and a node", async ({ page, ownCluster:
   await expect(summary(page)).toContainText("Everything is fine");
 });
 
+test("an admin changes the timing profile", async ({ page, ownCluster: { url, api } }) => {
+  await signIn(page, url, "admin", "/cluster");
+  await page.getByRole("button", { name: "Change timing profile" }).click();
+  const dialog = page.getByRole("dialog");
+  await dialog.getByLabel("Timing profile").selectOption("regional");
+  await expectAccessible(page, "cluster-profile");
+  await dialog.getByRole("button", { name: "Change timing profile" }).click();
+  await expect(region(page, "Details")).toContainText("regional");
+  expect((await api("ClusterService/GetStatus")).profile).toBe("regional");
+});
+
 test("a drill of the site that serves the page is followed to its end, and failed back", async ({ page, ownCluster }) => {
   const { nodes, groups } = await ownCluster.api("ClusterService/GetStatus");
   const { site } = nodes.find(({ node }) => node === groups[1].leader);

@@ -41,7 +41,7 @@ pub(super) struct BackupRun {
 /// A customer record or an attachment, and when it was acknowledged in microseconds.
 type Written = (u64, Stored);
 
-enum Stored {
+pub(super) enum Stored {
     /// The response of `GetCustomer`.
     Customer(Value),
     Attachment {
@@ -260,7 +260,11 @@ async fn write(
     Ok(written)
 }
 
-async fn upload(admin: &Admin, conversation_id: &str, turn: usize) -> anyhow::Result<Stored> {
+pub(super) async fn upload(
+    admin: &Admin,
+    conversation_id: &str,
+    turn: usize,
+) -> anyhow::Result<Stored> {
     let random = &admin.env.random;
     let words = (0..=random.below(FILE_BYTES_MAX / 8)).map(|_| random.next_u64());
     let mut content = PNG_SIGNATURE.to_vec();
@@ -290,7 +294,7 @@ fn file_url(admin: &Admin, grant: &Value, turn: usize) -> anyhow::Result<String>
 
 impl Stored {
     /// Returns true if the cluster has an identical copy.
-    async fn is_in(&self, admin: &Admin, turn: usize) -> anyhow::Result<bool> {
+    pub(super) async fn is_in(&self, admin: &Admin, turn: usize) -> anyhow::Result<bool> {
         match self {
             Self::Customer(expected) => {
                 let request = json!({"customerId": expected["customer"]["customerId"]});

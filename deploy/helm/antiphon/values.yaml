@@ -18,7 +18,7 @@ replicas: 1
 cluster:
   # The cluster's display name.
   name: default
-  # The timing profile: lan, regional or global. It cannot be changed later.
+  # The timing profile: dedicated, lan, regional or global. Update it after `antiphon profile set`.
   profile: global
   # The Secret from `antiphon bootstrap-secret`.
   secretName: antiphon-bootstrap

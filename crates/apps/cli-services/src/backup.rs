@@ -22,12 +22,16 @@ pub async fn run(command: ClusterBackupCommand, terminal: Terminal) -> Result<Ex
         ClusterBackupCommand::Configure(args) => configure(*args).await?,
         ClusterBackupCommand::Create {
             full,
+            adopt,
             no_wait,
             idempotency,
             conn,
         } => {
-            let request_id = idempotency.request_id;
-            let request = api::CreateBackupRequest { request_id, full };
+            let request = api::CreateBackupRequest {
+                request_id: idempotency.request_id,
+                full,
+                adopt_url: adopt.unwrap_or_default(),
+            };
             return create(&CliConnection::from_args(&conn)?, request, no_wait).await;
         }
         ClusterBackupCommand::RotateKey {
@@ -252,6 +256,9 @@ async fn create(
             "backup {} failed: {}",
             backup.backup_id, backup.error
         ));
+        if !backup.unmarked_url.is_empty() {
+            return Err(destination_missing(failure));
+        }
         return Err(failure
             .with_reason("BACKUP_FAILED")
             .with_hint("antiphon backup configure, to check the destinations"));
@@ -264,6 +271,12 @@ async fn create(
         eprint!("{}", parts_table(&backup));
     }
     Ok(exit_for_warning(&backup))
+}
+
+fn destination_missing(failure: CliError) -> CliError {
+    failure
+        .with_reason("DESTINATION_MISSING")
+        .with_hint("the same command, once the destination is mounted")
 }
 
 /// Prints the warning of a complete backup that lacks data, and returns the exit code.
@@ -287,6 +300,9 @@ pub async fn verify(conn: &CliConnection, backup_id: String) -> Result<Exit, Cli
             "backup {} failed verification: {}",
             backup.backup_id, backup.error
         ));
+        if !backup.unmarked_url.is_empty() {
+            return Err(destination_missing(failure));
+        }
         return Err(failure
             .with_reason("BACKUP_DAMAGED")
             .with_hint("antiphon backup create --full"));

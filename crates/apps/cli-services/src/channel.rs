@@ -71,13 +71,14 @@ pub fn table<'a>(channels: impl Iterator<Item = &'a api::Channel>, terminal: Ter
     for channel in channels {
         let failing = channel.sites.iter().find(|site| !site.error.is_empty());
         let error = failing.map(|site| format!("{}: {}", site.site, site.error));
+        let error = error.unwrap_or_else(|| channel.inbound_error.clone());
         table.add_row([
             channel.account.clone(),
             or_dash(&channel.adapter),
             health_label(channel.health(), terminal),
             since(channel.since_wall_ms),
             or_dash(&channel.fallback_accounts.join(", ")),
-            or_dash(&cli_core::table::truncate(&error.unwrap_or_default(), 60)),
+            or_dash(&cli_core::table::truncate(&error, 60)),
         ]);
     }
     render_table(&table)
@@ -107,6 +108,9 @@ async fn show(conn: &CliConnection, account: String, terminal: Terminal) -> Resu
     let mut row = |name: &str, value: &str| table.add_row([name.to_owned(), or_dash(value)]);
     row("adapter", &settings.adapter);
     row("health", &health_label(channel.health(), terminal));
+    if !channel.inbound_error.is_empty() {
+        row("inbound", &channel.inbound_error);
+    }
     row("display-name", &channel.display_name);
     row("public-address", &settings.public_address);
     row("hotline", &settings.hotline);
@@ -187,12 +191,16 @@ async fn test(args: ChannelAccountArgs, to: Option<String>) -> Result<Exit, CliE
         let mut table = new_table(&["SITE", "LATENCY", "RESULT"]);
         for probe in &tested.probes {
             let result = match probe.error.as_str() {
-                "" => "ok",
+                "" if tested.inbound_error.is_empty() => "ok",
+                "" => "reachable",
                 error => error,
             };
             table.add_row([&*probe.site, &*format!("{} ms", probe.latency_ms), result]);
         }
         out!("{}", render_table(&table));
+        if !tested.inbound_error.is_empty() {
+            outln!("{}", tested.inbound_error);
+        }
         if tested.sent {
             outln!("the provider accepted the test message");
         } else if !tested.send_error.is_empty() {
@@ -200,7 +208,8 @@ async fn test(args: ChannelAccountArgs, to: Option<String>) -> Result<Exit, CliE
         }
     }
     let is_reached = tested.probes.iter().all(|probe| probe.error.is_empty());
-    Ok(match is_reached && tested.send_error.is_empty() {
+    let is_working = tested.send_error.is_empty() && tested.inbound_error.is_empty();
+    Ok(match is_reached && is_working {
         true => Exit::Ok,
         false => Exit::Degraded,
     })

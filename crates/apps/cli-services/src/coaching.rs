@@ -74,7 +74,7 @@ async fn read_month(
         .await?;
     if !found.missing_sites.is_empty() {
         let sites = found.missing_sites.join(", ");
-        eprintln!("warning: the figures omit the sites that did not respond: {sites}");
+        eprintln!("warning: the figures lack data from these sites: {sites}");
     }
     if found.has_sample {
         eprintln!("note: the figures include sample data");

@@ -156,7 +156,7 @@ async fn show(target: ForecastTarget, from: Option<String>, days: u32) -> Result
     if !found.missing_sites.is_empty() {
         let sites = found.missing_sites.join(", ");
         eprintln!(
-            "warning: this forecast is unreliable, because these sites did not respond: {sites}"
+            "warning: this forecast is unreliable, because it lacks data from these sites: {sites}"
         );
     }
     if found.has_sample {

@@ -54,7 +54,7 @@ async fn list(conn: &CliConnection) -> Result<(), CliError> {
     let listed = conn.client.call(api::ListRegionsRequest {}).await?;
     if !listed.missing_sites.is_empty() {
         let sites = listed.missing_sites.join(", ");
-        eprintln!("warning: the latest estimate omits the sites that did not respond: {sites}");
+        eprintln!("warning: the latest estimate lacks data from these sites: {sites}");
     }
     if listed.has_sample {
         eprintln!("note: the estimates rest on sample data");

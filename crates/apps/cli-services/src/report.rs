@@ -88,16 +88,18 @@ fn with_rows(query: api::ReportQuery, rows: &ReportRowsArgs) -> api::ReportQuery
 }
 
 /// Prints the caveats of a result, and returns the exit code.
-fn conclude(missing_sites: &[String], has_sample: bool) -> Exit {
+fn conclude(missing_sites: &[String], gaps: &[api::ReportGap], has_sample: bool) -> Exit {
     if has_sample {
         eprintln!("note: the result includes sample data");
     }
-    if missing_sites.is_empty() {
-        return Exit::Ok;
+    let warnings = reporting::warnings(missing_sites, gaps);
+    for warning in &warnings {
+        eprintln!("warning: {warning}");
     }
-    let sites = missing_sites.join(", ");
-    eprintln!("warning: the result omits the sites that did not respond: {sites}");
-    Exit::Degraded
+    match warnings.is_empty() {
+        true => Exit::Ok,
+        false => Exit::Degraded,
+    }
 }
 
 /// Expands a queue or agent prefix. A name that does not resolve is used unchanged, because it may
@@ -130,7 +132,11 @@ async fn report(args: HistoricalReportArgs) -> Result<Exit, CliError> {
     if args.output == ReportOutput::Csv {
         let found = conn.client.call(api::ExportReportRequest { query }).await?;
         out!("{}", found.csv);
-        return Ok(conclude(&found.missing_sites, found.has_sample));
+        return Ok(conclude(
+            &found.missing_sites,
+            &found.gaps,
+            found.has_sample,
+        ));
     }
     let found = (conn.client.call(api::RunReportRequest { query, compare })).await?;
     if args.output == ReportOutput::Json {
@@ -143,7 +149,11 @@ async fn report(args: HistoricalReportArgs) -> Result<Exit, CliError> {
         );
         eprintln!("{}", found.total.as_ref().map_or("", |it| &it.label));
     }
-    Ok(conclude(&found.missing_sites, found.has_sample))
+    Ok(conclude(
+        &found.missing_sites,
+        &found.gaps,
+        found.has_sample,
+    ))
 }
 
 fn choose(
@@ -231,7 +241,11 @@ async fn topics(args: ReportSelectionArgs) -> Result<Exit, CliError> {
         }
         out!("{}", render_table(&table));
     }
-    Ok(conclude(&found.missing_sites, found.has_sample))
+    Ok(conclude(
+        &found.missing_sites,
+        &found.gaps,
+        found.has_sample,
+    ))
 }
 
 async fn conversations(
@@ -243,7 +257,7 @@ async fn conversations(
     let has_sample = found.conversations.iter().any(|it| it.is_sample);
     if matches!(conn.output, OutputFormat::Json) {
         json::print("DrillDownReportResponse", &found)?;
-        return Ok(conclude(&found.missing_sites, has_sample));
+        return Ok(conclude(&found.missing_sites, &found.gaps, has_sample));
     }
     let mut table = new_table(&[
         "ID", "OPENED", "QUEUE", "AGENT", "TOPIC", "WAIT>", "HANDLED>", "SCORE>",
@@ -270,7 +284,7 @@ async fn conversations(
         let (total, token) = (found.total, &found.next_page_token);
         eprintln!("{total} in all; for more, add --page-token {token}");
     }
-    Ok(conclude(&found.missing_sites, has_sample))
+    Ok(conclude(&found.missing_sites, &found.gaps, has_sample))
 }
 
 async fn subscriptions(conn: &ConnectionArgs) -> Result<(), CliError> {

@@ -102,7 +102,7 @@ fn print_results(found: &api::SearchArchiveResponse) {
             format_duration(conversation.age_ms),
             truncate(&conversation.customer, MAX_COLUMN_WIDTH),
             or_dash(&conversation.agent),
-            conversation.last_sequence.to_string(),
+            conversation.item_count.to_string(),
         ]);
     }
     out!("{}", render_table(&table));

@@ -34,8 +34,9 @@ pub use self::backup::{
 pub use agent::{AgentArgs, AgentCommand, AgentMoveArgs, AgentSignOutArgs};
 pub use cluster::{
     CellArgs, CellCommand, DrainArgs, DrillArgs, DrillCommand, DrillEndArgs, DrillSiteArgs,
-    LayoutApplyArgs, LayoutArgs, LayoutCommand, NodeCommand, NodeRemoveArgs, NodesArgs, ResumeArgs,
-    SiteCommand, SiteReplaceArgs, SitesArgs, SpoolArgs, SpoolCommand, SpoolDropArgs,
+    LayoutApplyArgs, LayoutArgs, LayoutCommand, NodeCommand, NodeRemoveArgs, NodesArgs,
+    ProfileArgs, ProfileCommand, ResumeArgs, SiteCommand, SiteReplaceArgs, SitesArgs, SpoolArgs,
+    SpoolCommand, SpoolDropArgs,
 };
 pub use keys::{AdminTokenArgs, JoinTokenArgs, KeyArgs, KeyCommand, TokenArgs, TokenCommand};
 pub use login::{ContextArgs, ContextCommand, LoginArgs, LogoutArgs, WhoamiArgs};
@@ -96,6 +97,8 @@ pub enum Command {
     Backup(BackupArgs),
     /// Follow and finalize a rolling upgrade.
     Upgrade(UpgradeArgs),
+    /// Change the timing profile, which sets how quickly a failed leader is replaced.
+    Profile(ProfileArgs),
     /// Rotate the cluster key.
     Key(KeyArgs),
     /// Force a new single-node cluster after a majority of sites is permanently lost.
@@ -263,6 +266,8 @@ pub struct DevArgs {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum ProfileArg {
+    /// Like `lan`, with a faster failover for machines that never pause for 200 ms.
+    Dedicated,
     /// Raft timeouts for round-trip times between sites of up to 30 ms.
     Lan,
     /// Raft timeouts for round-trip times between sites of up to 60 ms.
@@ -274,6 +279,7 @@ pub enum ProfileArg {
 impl ProfileArg {
     pub fn as_str(self) -> &'static str {
         match self {
+            Self::Dedicated => "dedicated",
             Self::Lan => "lan",
             Self::Regional => "regional",
             Self::Global => "global",
@@ -637,7 +643,7 @@ mod tests {
             .get_subcommands()
             .map(clap::Command::get_name)
             .collect();
-        let expected = "dev init serve join token bootstrap-secret backup upgrade key recover \
+        let expected = "dev init serve join token bootstrap-secret backup upgrade profile key recover \
          login logout whoami context user \
          api-key secret status verify preflight routing intents wallboard queue agent shift \
          forecast region schedule intraday quality coaching \

@@ -125,7 +125,7 @@ async fn list(
             format_duration(conversation.age_ms),
             truncate(&conversation.customer, MAX_COLUMN_WIDTH),
             or_dash(&conversation.agent),
-            conversation.last_sequence.to_string(),
+            conversation.item_count.to_string(),
         ]);
     }
     out!("{}", render_table(&table));

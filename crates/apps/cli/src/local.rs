@@ -15,6 +15,7 @@ mod recover;
 mod settings;
 mod systemd;
 
+use std::borrow::Borrow;
 use std::path::{Path, PathBuf};
 
 use config::{Config, LayeredConfig};
@@ -262,25 +263,24 @@ fn read(file: &Path) -> Result<String, CliError> {
 }
 
 /// Converts a node error into a CLI failure with an exit code and a suggested next step.
-fn node_failure(error: NodeError) -> CliError {
-    let sentence = error.to_string();
-    let failure = CliError::new(sentence);
+fn node_failure(error: impl Borrow<NodeError>) -> CliError {
+    let error = error.borrow();
+    let failure = CliError::new(error.to_string()).with_reason(error.reason());
     match error {
         NodeError::Config(_) => settings::invalid(&failure.message),
         NodeError::JoinRefused { reason, message } => CliError {
             message: format!("the cluster refused this node: {message}"),
-            hint: Some(join_refusal_hint(&reason).to_owned()),
-            reason: Some(reason),
+            hint: Some(join_refusal_hint(reason).to_owned()),
+            reason: Some(reason.clone()),
             exit: Exit::Refused,
         },
         NodeError::JoinToken(_) => failure.with_exit(Exit::Refused).with_hint(NEW_TOKEN_HINT),
         NodeError::JoinTimedOut { .. } => failure
             .with_exit(Exit::Unreachable)
             .with_hint("antiphon status --addr HOST:PORT, on a node of the cluster"),
-        NodeError::WrongSeeds(_) => failure
-            .with_reason("WRONG_PORT")
-            .with_exit(Exit::Refused)
-            .with_hint("antiphon join HOST:PORT with a member's listen.peer address (port 7401 by default)"),
+        NodeError::WrongSeeds(_) => failure.with_exit(Exit::Refused).with_hint(
+            "antiphon join HOST:PORT with a member's listen.peer address (port 7401 by default)",
+        ),
         NodeError::AlreadyInitialized { .. } => failure
             .with_exit(Exit::Refused)
             .with_hint("antiphon serve, or antiphon init --data DIR with an empty directory"),
@@ -295,15 +295,22 @@ fn node_failure(error: NodeError) -> CliError {
                  recover, remove cluster.join from the configuration",
         ),
         NodeError::RoutingConfig(_) => failure
-            .with_reason("PLAN_INVALID")
             .with_exit(Exit::Refused)
             .with_hint("fix the routing configuration, then run the command again"),
         NodeError::ReleaseTooOld { .. } => failure
-            .with_reason("RELEASE_TOO_OLD")
             .with_exit(Exit::Refused)
             .with_hint("the same command with a newer release"),
-        NodeError::Listen { .. } => failure.with_hint("antiphon preflight"),
-        _ => failure,
+        NodeError::Listen { .. } | NodeError::OpenFileLimit { .. } | NodeError::Certificate(_) => {
+            failure.with_hint("antiphon preflight")
+        }
+        NodeError::DataDir(_)
+        | NodeError::RolledBack { .. }
+        | NodeError::Diverged { .. }
+        | NodeError::DuplicateProcess { .. }
+        | NodeError::RepeatedCorruption { .. } => {
+            failure.with_hint("the steps in the message above")
+        }
+        _ => failure.with_hint("antiphon preflight, and antiphon verify --data DIR"),
     }
 }
 
@@ -331,6 +338,22 @@ mod tests {
         let unlimited = Some("[policy]\ncustomer_commands_max = 0\n");
         assert!(routing_note(unlimited).unwrap().contains("flood"));
         assert_eq!(routing_note(Some("[policy]\n")), None);
+    }
+
+    #[test]
+    fn startup_refusals_have_reasons_of_their_own() {
+        let (limit, needed, dir) = (64, 1_024, "/data".to_owned());
+        let unreadable = std::io::ErrorKind::NotFound.into();
+        for (error, reason) in [
+            (
+                NodeError::OpenFileLimit { limit, needed },
+                "OPEN_FILE_LIMIT",
+            ),
+            (NodeError::RolledBack { dir }, "ROLLED_BACK"),
+            (NodeError::Certificate(unreadable), "CERTIFICATE_INVALID"),
+        ] {
+            assert_eq!(node_failure(error).reason.as_deref(), Some(reason));
+        }
     }
 
     #[test]

@@ -25,6 +25,7 @@ mod login;
 mod man;
 mod node;
 mod permissions;
+mod profile;
 mod queue;
 #[cfg(test)]
 mod reference_test;
@@ -198,6 +199,7 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
         Command::Key(args) => match args.command {
             args::KeyCommand::Rotate(args) => keys::rotate(&args).await,
         },
+        Command::Profile(args) => profile::run(args.command).await,
         Command::Upgrade(args) => upgrade::run(args.command, terminal).await,
         Command::Version(args) => version(&args),
         other => run_service_command(other).await,

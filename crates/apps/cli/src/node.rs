@@ -1,4 +1,4 @@
-//! `antiphon node`: lists, drains, resumes and removes nodes.
+//! `antiphon node`: lists, drains, resumes and removes nodes, and confirms a node's clock.
 //!
 //! The cluster decides whether a node can be removed and replaces it as a voter. The command prints
 //! each replacement and reports success only after the node has left the cluster. Interrupting the
@@ -33,7 +33,23 @@ pub async fn run(args: NodesArgs, terminal: Terminal) -> Result<Exit, CliError> 
             remove,
             replacement,
         } => remove_node(remove, replacement, terminal).await,
+        NodeCommand::ConfirmClock { yes, conn } => {
+            let conn = CliConnection::from_args(&conn)?;
+            let question = "Is the clock right? Data that has expired by it is deleted.";
+            terminal.confirm(question, yes)?;
+            confirm_clock(&conn).await
+        }
     }
+}
+
+async fn confirm_clock(conn: &CliConnection) -> Result<Exit, CliError> {
+    let request = api::ConfirmClockRequest::default();
+    let done = conn.client.operator().confirm_clock(request).await?;
+    match conn.output {
+        OutputFormat::Json => json::print("ConfirmClockResponse", &done)?,
+        OutputFormat::Table => eprintln!("node {} follows its machine's clock", done.node),
+    }
+    Ok(Exit::Ok)
 }
 
 async fn list(conn: &CliConnection, terminal: Terminal) -> Result<Exit, CliError> {

@@ -49,16 +49,9 @@ async fn export(group: &RunningGroup, is_archived: impl Fn() -> bool) -> io::Res
     };
     let exported = timeout(EXPORT_TIMEOUT, exporting).await.ok().flatten();
     let problem = "the replica is halted, or its archive is incomplete";
-    let raft::ExportedState {
-        index,
-        meta,
-        chunks,
-    } = exported.ok_or_else(|| io::Error::other(problem))?;
-    Ok(ReplicaState {
-        index,
-        meta,
-        chunks,
-    })
+    let raft::ExportedState { index, chunks } =
+        exported.ok_or_else(|| io::Error::other(problem))?;
+    Ok(ReplicaState { index, chunks })
 }
 
 #[async_trait::async_trait]
@@ -118,25 +111,23 @@ pub async fn restore(
 ) -> Result<Restored, BackupError> {
     check_empty(config, env).await?;
     let state = async |group| {
-        let backup::StoredState {
-            index,
-            meta,
-            chunks,
-        } = backup.state(group).await?;
-        Ok::<_, BackupError>(GroupState {
-            index,
-            meta,
-            chunks,
-        })
+        let backup::StoredState { index, chunks } = backup.state(group).await?;
+        Ok::<_, BackupError>(GroupState { index, chunks })
     };
     let plan = RestorePlan::new(config, state(CONTROL_GROUP).await?, cells)?;
     let (cells, abandoned_cells) = (plan.cells(), plan.abandoned_cells());
     for cell in &cells {
         backup.verify(*cell).await?;
     }
-    let backup_id = backup.summary().backup_id;
+    let backup::v1::Backup {
+        backup_id,
+        finished_wall_ms,
+        ..
+    } = backup.summary();
     let (keyring, pause) = (backup.cluster_key()?, OutboundPause { backup_id }.to_txn());
-    let mut restore = plan.begin((config, env), &keyring, pause).await?;
+    let mut restore = plan
+        .begin((config, env), (&keyring, finished_wall_ms), pause)
+        .await?;
     for cell in cells {
         restore.add_cell(cell, state(cell).await?).await?;
         backup

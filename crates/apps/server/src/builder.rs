@@ -4,13 +4,13 @@
 //! module binds the ports and opens the data directory first.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::{AccessControl, Edge, EdgeDeps, StreamRegistry};
 use archive::NodeArchive;
 use bootstrap::NodeError;
-use cells::calendar::CalendarClock;
 use cells::group_markers::{self, GroupStartContext};
 use cells::intake_hook::IntakeHookClient;
 use cells::leader_balancer::LeaderBalancer;
@@ -37,6 +37,7 @@ use forward::{CELL_PROPAGATION_WAIT, Forwarder, ForwarderDeps};
 use listener::{
     Health, ListenAddresses, ListenerLimits, ListenerRole, Port, RuntimeLimits, Server, ServiceSet,
 };
+use node_admin::clock::ClusterClock;
 use node_admin::drill::DrillRegistry;
 use node_admin::isolation::NetworkIsolation;
 use node_admin::{LocalNodeAdmin, NodeAdminDeps};
@@ -76,7 +77,6 @@ struct ControlPlane {
     state: ControlStateWatch,
     routing_config: RoutingConfigWatch,
     bootstrap: Option<BootstrapSpec>,
-    profile: Profile,
 }
 
 impl ControlPlane {
@@ -89,7 +89,7 @@ impl ControlPlane {
     }
 
     fn quorum_probe(&self, cells: &CellHost) -> QuorumProbe {
-        QuorumProbe::new(self.group.clone(), cells.clone(), self.profile)
+        QuorumProbe::new(self.group.clone(), cells.clone())
     }
 }
 
@@ -165,7 +165,6 @@ async fn start_control(
         state,
         routing_config,
         bootstrap,
-        profile,
     })
 }
 
@@ -202,6 +201,10 @@ pub(crate) struct NodeDeps {
     pub(crate) live: LiveConfig,
     /// The handle to the process's logging, if this node is allowed to control it.
     pub(crate) logs: Option<LogHandles>,
+    /// The clock behind `env.clock`.
+    pub(crate) clock: Arc<ClusterClock>,
+    /// The expiry of the API certificate.
+    pub(crate) certificate: Arc<bootstrap::api_tls::CertificateExpiry>,
     /// The time at which node startup began.
     pub(crate) started: Instant,
     /// The switch that cuts the node off from the network during a drill (a simulated site outage).
@@ -248,11 +251,9 @@ fn services(
         node: NodeId(identity.node_id),
         site: SiteId::new(&identity.site).map_err(std::io::Error::other)?,
     });
-    let calendar = CalendarClock::new(env.clock.clone());
-    let outer = (stop, deps, &calendar);
     let control_sync = ControlSync::spawn(env, control.group.clone(), stop.clone());
-    let edges = (&forwarder, &connected_edges);
-    let cells = build_cells(env, storage, (control, &control_sync), edges, outer);
+    let (synced, edges) = ((control, &control_sync), (&forwarder, &connected_edges));
+    let cells = build_cells(env, storage, synced, edges, (stop, deps));
     let proposer = Proposer::new(
         Arc::new(control.group.clone()),
         control.state.clone(),
@@ -264,7 +265,7 @@ fn services(
     };
     forwarder.register_group(CONTROL_GROUP, Arc::new(handler), control.group.leadership());
     let streams = StreamRegistry::new(requests::limits::STREAMS_MAX);
-    let spool = spool(env, storage, control, (&forwarder, &cells, &calendar), stop);
+    let spool = spool(env, storage, control, (&forwarder, &cells), stop);
     let drills = DrillRegistry::default();
     let node_info = (deps, identity, addresses);
     let node_admin = node_admin(
@@ -286,11 +287,15 @@ fn services(
         wal: storage.wal.clone(),
         guard: storage.guard.clone(),
         observations: PeerObservations::default(),
-        calendar,
+        clock: deps.clock.clone(),
+        stalls: status::Stalls::default(),
+        problems: ports::Problems::default(),
         spool: spool.clone(),
         drills,
         verifications: new_verifications(env, storage, stop),
     });
+    node_status.problems.add_source(&deps.certificate);
+    node_status.problems.add_source(&node_status);
     Ok(NodeServices {
         forwarder,
         connected_edges,
@@ -308,7 +313,7 @@ fn spool(
     env: &Env,
     storage: &NodeStorage,
     control: &ControlPlane,
-    (forwarder, cells, calendar): (&Forwarder, &CellHost, &CalendarClock),
+    (forwarder, cells): (&Forwarder, &CellHost),
     stop: &CancellationToken,
 ) -> Spool {
     let deps = SpoolDeps {
@@ -319,7 +324,7 @@ fn spool(
         cells: cells.clone(),
         control: control.state.clone(),
         quorum_probe: control.quorum_probe(cells),
-        calendar: calendar.clone(),
+        clock: env.clock.clone(),
         warn_throttle: platform::Throttle::default(),
     };
     Spool::start(deps, env, stop.clone())
@@ -333,6 +338,7 @@ fn node_admin(
 ) -> LocalNodeAdmin {
     LocalNodeAdmin::new(NodeAdminDeps {
         env: env.clone(),
+        clock: deps.clock.clone(),
         identity: identity.clone(),
         addresses,
         started: deps.started,
@@ -352,7 +358,7 @@ fn build_cells(
     storage: &NodeStorage,
     (control, control_sync): (&ControlPlane, &ControlSync),
     (forwarder, connected_edges): (&Forwarder, &ConnectedEdges),
-    (stop, deps, calendar): (&CancellationToken, &NodeDeps, &CalendarClock),
+    (stop, deps): (&CancellationToken, &NodeDeps),
 ) -> CellHost {
     let identity = &storage.identity;
     CellHost::new(CellHostDeps {
@@ -367,11 +373,9 @@ fn build_cells(
         control: control.state.clone(),
         control_sync: control_sync.clone(),
         routing_config: control.routing_config.clone(),
-        interrupted_after_ms: forward::millis(control.profile.election_max()),
         options: storage.group_options.clone(),
         hook: deps.hook.clone(),
         audit: Arc::default(),
-        calendar: calendar.clone(),
         archive: NodeArchive {
             env: env.clone(),
             node: identity.node_id,
@@ -448,6 +452,7 @@ fn service_context(
         keyring,
         links: service_kit::Links::default(),
         peers: cluster.clone(),
+        problems: inner.node_status.problems.clone(),
         cluster: cluster.clone(),
         site: storage.identity.site.clone(),
         cluster_id: storage.identity.cluster_id.clone(),
@@ -624,10 +629,10 @@ fn serve_admin(
             node: identity.node_name.clone(),
         },
     };
-    let metrics = Arc::new((metrics, features.runner.clone()));
+    let metrics = Arc::new((metrics, features.runner.clone(), deps.certificate.clone()));
     let render = move |is_ready| {
         let metrics = metrics.clone();
-        async move { crate::metrics::render(&metrics.0, &metrics.1, is_ready).await }
+        async move { crate::metrics::render(&metrics.0, &metrics.1, &metrics.2, is_ready).await }
     };
     let callers = ListenerRole::Clients(ServiceSet {
         metrics: None,
@@ -714,9 +719,15 @@ fn spawn_tasks(
     running: &Arc<RunningNode>,
     (control, aggregator): (ControlPlane, Arc<StatusAggregator>),
     (proposer, node_status, control_sync): (Proposer, Arc<NodeStatus>, ControlSync),
-    (dir, guard, advertised): (std::path::PathBuf, RollbackGuard, AdvertisedAddresses),
+    (dir, guard, advertised): (PathBuf, RollbackGuard, AdvertisedAddresses),
 ) {
+    spawn_timekeeping(env, running, &node_status, dir.clone());
+    let services = running.services.clone();
     let reconciler = Reconciler {
+        has_handed_over: Box::new(move |name| {
+            let services = services.clone();
+            Box::pin(async move { attachments::has_handed_over(&services, &name).await })
+        }),
         env: env.clone(),
         group: control.group.clone(),
         proposer,
@@ -730,13 +741,46 @@ fn spawn_tasks(
     };
     let token = running.stop.token().clone();
     let observations = node_status.observations.clone();
-    let watching = aggregator.watch_peers(observations.clone(), control.profile, token.clone());
+    let watching = aggregator.watch_peers(observations.clone(), token.clone());
     env.edge.spawn("peer monitor", watching).detach();
     spawn_conflict_watcher((config, env), running, guard);
     spawn_site_monitor(env, running, &reconciler.proposer, &node_status);
     env.raft.spawn("reconcile", reconciler.run(token)).detach();
     let watcher_deps = (running.forwarder.clone(), (control_sync, observations));
     spawn_control_watchers(env, running, control, advertised, watcher_deps);
+}
+
+/// Spawns the tasks that save the time, detect stalls, and apply the cluster's timing profile.
+fn spawn_timekeeping(env: &Env, running: &RunningNode, node: &NodeStatus, dir: PathBuf) {
+    let stop = || running.stop.token().clone();
+    let clock = node.clock.clone();
+    let saving = clock.report_and_save(env.clone(), dir, node.problems.clone());
+    let saving = stop().run_until_cancelled_owned(saving);
+    env.edge.spawn("clock", saving).detach();
+    let watching = stop().run_until_cancelled_owned(node.stalls.clone().watch());
+    env.raft.spawn("stall monitor", watching).detach();
+    let following = follow_profile(node.control.clone(), running.host.clone());
+    let following = stop().run_until_cancelled_owned(following);
+    env.edge.spawn("timing profile", following).detach();
+}
+
+async fn follow_profile(mut control: ControlStateWatch, host: Host) {
+    loop {
+        let state = control.latest_and_mark_seen();
+        let name = state
+            .cluster
+            .as_ref()
+            .map(|cluster| cluster.profile.as_str());
+        if let Some(profile) = name.and_then(Profile::from_name)
+            && profile != host.profile()
+        {
+            host.set_profile(profile);
+            tracing::info!(profile = profile.name(), "changed the timing profile");
+        }
+        if control.changed().await.is_err() {
+            return;
+        }
+    }
 }
 
 /// Spawns the task that applies reloaded configuration to the running node.

@@ -12,7 +12,6 @@
 //! node performs I/O only through its `Env` and spawns tasks only on that environment's executors.
 //! The components are in the crates under `crates/node`, and the client API is in `api`.
 
-mod api_tls;
 mod backups;
 mod builder;
 pub mod dev;

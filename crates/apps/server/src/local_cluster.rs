@@ -102,6 +102,7 @@ impl ClusterView for LocalCluster {
             },
             is_reachable: id == self.node_id || self.forwarder.is_connected(id.0),
             is_drained: state.drained(id).is_some(),
+            is_leaving: !node.is_active(),
         });
         let mut nodes: Vec<_> = members.collect();
         nodes.sort_by(|a, b| a.name.cmp(&b.name));

@@ -9,10 +9,14 @@ use service_kit::Runner;
 use status::metrics::MetricsCollector;
 use telemetry::metrics::MetricDesc;
 
-/// The metrics that each service crate declares.
+use bootstrap::api_tls::{self, CertificateExpiry};
+
+/// The metrics that the API port and each service crate declare.
 const SERVICE_METRICS: &[&[MetricDesc]] = &[
+    api_tls::METRICS,
     service_kit::METRICS,
     assist::METRICS,
+    attachments::METRICS,
     audit::METRICS,
     backup::METRICS,
     bots::METRICS,
@@ -31,12 +35,18 @@ pub fn reference() -> String {
 }
 
 /// Renders the metrics page.
-pub(crate) async fn render(engine: &MetricsCollector, runner: &Runner, is_ready: bool) -> String {
+pub(crate) async fn render(
+    engine: &MetricsCollector,
+    runner: &Runner,
+    certificate: &CertificateExpiry,
+    is_ready: bool,
+) -> String {
     let mut page = engine.collect(is_ready).await;
     // A registry omits labeled metrics until their first sample.
     for desc in SERVICE_METRICS.iter().copied().flatten() {
         page.metric(desc);
     }
     runner.write_metrics(&mut page);
+    certificate.write_metrics(&mut page);
     page.into_text()
 }

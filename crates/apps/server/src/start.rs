@@ -22,6 +22,7 @@ use control_plane::watcher::AdvertisedAddresses;
 use control_state::{ControlMachine, ControlStateWatch};
 use forward::Forwarder;
 use listener::{Health, ListenAddresses, OPEN_FILES_MIN, Port, Server};
+use node_admin::clock::ClusterClock;
 use node_admin::isolation::NetworkIsolation;
 use node_admin::{LocalNodeAdmin, ProcessHandles};
 use platform::real::{Production, Threads};
@@ -40,6 +41,7 @@ use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::builder::{NodeDeps, build_node, spawn_config_watcher};
+use bootstrap::api_tls::{self, CertificateExpiry};
 
 /// A handle to a running node. Dropping the handle does not stop the node.
 #[derive(Clone)]
@@ -284,8 +286,14 @@ pub(crate) async fn run_with_archive_options(
     let stop = CancellationToken::new();
     let guard = stop.clone().drop_guard();
     let isolation = NetworkIsolation::new(&env);
-    let env = isolation.wrap_env(env);
+    let clock = ClusterClock::load(&env, config.node.data_dir.as_ref()).await;
+    let env = Env {
+        clock: clock.clone(),
+        ..isolation.wrap_env(env)
+    };
     let deps = NodeDeps {
+        certificate: CertificateExpiry::new(&env),
+        clock,
         hook: IntakeHookClient::new(&config.intake, &env).await?,
         live: LiveConfig::new(layered, process.settings),
         logs: process.logs,
@@ -321,7 +329,8 @@ async fn start(
         listeners.api = deps.isolation.reset_while_isolated(listeners.api);
     }
     let storage = open(config, env, &listeners.advertised, archive).await?;
-    listeners.api = crate::api_tls::secure((config, env), listeners.api, stop.token()).await?;
+    let dates = (&deps.clock, &deps.certificate);
+    listeners.api = api_tls::secure((config, env), listeners.api, dates, stop.token()).await?;
     let dir = storage.dir.clone();
     let env = &Env {
         network: storage.keys.secure(&env.network),

@@ -10,7 +10,7 @@ use crate::address::{ADDRESS_BYTES_MAX, dial_problem, ip_problem};
 use crate::{Config, keys, log_filter, security};
 
 /// The valid values of `cluster.profile`.
-pub(crate) const TIMING_PROFILES: &[&str] = &["", "lan", "regional", "global"];
+pub(crate) const TIMING_PROFILES: &[&str] = &["", "dedicated", "lan", "regional", "global"];
 /// Maximum length of a cluster, site, region or node name in bytes, the same as for every other ID.
 const NAME_BYTES_MAX: usize = 128;
 
@@ -79,7 +79,7 @@ fn check_names(config: &Config, found: &mut Vec<ConfigProblem>) {
         push(
             found,
             "cluster.profile",
-            format!("\"{profile}\" is not one of lan, regional, global"),
+            format!("\"{profile}\" is not one of dedicated, lan, regional, global"),
         );
     }
     for address in &config.cluster.join {

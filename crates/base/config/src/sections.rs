@@ -25,8 +25,8 @@ crate::keys::declare! {
         /// The name of the one node that creates the cluster from `cluster.bootstrap_file`, if its
         /// data directory is empty and no address in `cluster.join` answers.
         bootstrap_node: String = String::new();
-        /// The expected timing profile (set of Raft timeouts). If empty, the cluster's profile is
-        /// used.
+        /// The timing profile (set of Raft timeouts) of a cluster that this node creates or joins. If
+        /// empty, a joining node accepts any. `antiphon profile set` changes a running cluster's.
         profile: String = String::new(), one_of(crate::check::TIMING_PROFILES);
     }
 

@@ -52,6 +52,7 @@ impl MutantInfo {
         match self.mutant {
             Mutant::VoteByCommitted => "partial-append",
             Mutant::RollbackUnnoticed => "disk-rollback",
+            Mutant::TrustOwnClock => "far-clock",
             _ => "all",
         }
     }
@@ -319,4 +320,7 @@ mutants! {
     /// A worker's cursor advances past an event that the worker has not handled.
     CursorSkipsEvent = "cursor-skips-event"
         breaks "a worker sees every event at least once";
+    /// A node uses its machine's clock instead of the time that a majority agrees on.
+    TrustOwnClock = "trust-own-clock"
+        breaks "no record is deleted before its expiry";
 }

@@ -14,6 +14,7 @@ pub mod day;
 mod disk;
 mod executor;
 pub mod index;
+mod lock;
 pub mod mailbox;
 mod network;
 pub mod panics;
@@ -31,10 +32,11 @@ pub mod real;
 
 use std::sync::Arc;
 
-pub use clock::WallClock;
+pub use clock::{Certainty, WallClock};
 pub use compute::Compute;
 pub use disk::{Commit, CreateMode, Disk, DiskFile, DiskLock, DiskQueue, OpenFileOptions};
 pub use executor::{AbortOnDrop, Executor, Task, TaskError};
+pub use lock::YieldingRwLock;
 pub use network::{BoxConn, Conn, Listener, Network};
 pub use peer::{PeerIdentity, PeerSecurity, PublicKey, secure_dialed};
 pub use preamble::{ConnPurpose, PREAMBLE_BYTES, PreambleError};
@@ -49,7 +51,7 @@ pub use watched::changed;
 /// startup.
 #[derive(Clone)]
 pub struct Env {
-    /// The wall clock, used only for display and calendars. Durations come from `tokio::time`.
+    /// The date and time, for display, calendars and stored deadlines. Durations come from `tokio::time`.
     pub clock: Arc<dyn WallClock>,
     /// The node's only random number generator.
     pub random: Random,

@@ -208,6 +208,19 @@ fn key_pair(pkcs8: &[u8]) -> io::Result<KeyPair> {
     KeyPair::try_from(pkcs8).map_err(io::Error::other)
 }
 
+/// Returns the period in which every certificate of a PEM chain is valid, in Unix milliseconds, or
+/// `None` if there is no well-formed certificate.
+pub fn validity_ms(chain: &[u8]) -> Option<std::ops::Range<u64>> {
+    let to_ms =
+        |time: x509_parser::time::ASN1Time| u64::try_from(time.timestamp()).unwrap_or(0) * 1_000;
+    let periods = CertificateDer::pem_slice_iter(chain).filter_map(|der| {
+        let der = der.ok()?;
+        let (_, parsed) = x509_parser::parse_x509_certificate(&der).ok()?;
+        Some(to_ms(parsed.validity().not_before)..to_ms(parsed.validity().not_after))
+    });
+    periods.reduce(|one, other| one.start.max(other.start)..one.end.min(other.end))
+}
+
 fn params(hosts: &[String], name: &str, now_ms: u64, days: u32) -> io::Result<CertificateParams> {
     let at = |wall_ms: u64| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(wall_ms / 1_000);
     let mut params = CertificateParams::new(hosts.to_vec()).map_err(io::Error::other)?;

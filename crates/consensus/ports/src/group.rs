@@ -171,6 +171,9 @@ pub trait Group<R>: Send + Sync + 'static {
     /// Returns the group's status as seen by this replica.
     fn status(&self) -> GroupStatus;
 
+    /// Returns for how long a quorum's confirmation of the leader is valid.
+    fn leader_lease(&self) -> std::time::Duration;
+
     /// Returns true if this node is the leader and a quorum confirms it. Equivalent to
     /// `status().quorum_ok`, but intended for frequent polling.
     fn has_quorum(&self) -> bool {

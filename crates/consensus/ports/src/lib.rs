@@ -12,6 +12,7 @@ mod archive;
 mod forward;
 mod group;
 mod hook;
+mod problems;
 mod record_store;
 mod security;
 mod state_machine;
@@ -29,6 +30,7 @@ pub use group::{
     TransferLeadershipError,
 };
 pub use hook::IntakeHook;
+pub use problems::{ProblemSource, Problems, Quota};
 pub use record_store::{RecordReplica, RecordStore};
 pub use security::{AuditEvent, AuditLog, Authenticator, Caller};
 pub use state_machine::{
@@ -37,5 +39,6 @@ pub use state_machine::{
 
 /// The interval between keepalive pings on connections between nodes.
 pub const KEEPALIVE_INTERVAL: std::time::Duration = std::time::Duration::from_millis(500);
-/// How long to wait for the response to a keepalive ping.
-pub const KEEPALIVE_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(700);
+/// How long to wait for the response to a keepalive ping. A connection outlasts a pause of one
+/// second at either end.
+pub const KEEPALIVE_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(1_400);

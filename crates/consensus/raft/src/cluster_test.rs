@@ -86,18 +86,66 @@ async fn highest_priority_voter_is_elected_before_the_election_timeout() {
     cluster.commit(b"one").await;
     for _ in 0..3 {
         let (lost, _) = cluster.leader().await;
-        tokio::time::sleep(Profile::Lan.election_max() * 2).await;
+        tokio::time::sleep(Profile::Dedicated.election_max() * 2).await;
         let began = Instant::now();
         cluster.kill(lost).await;
         let (next, _) = cluster.leader().await;
         assert_eq!(next, lost % 3 + 1);
         let waited = began.elapsed();
-        assert!(waited < Profile::Lan.campaign_delay(1), "{waited:?}");
+        assert!(waited < Profile::Dedicated.campaign_delay(1), "{waited:?}");
         cluster.start(lost).await;
         let last = cluster.commit(b"two").await;
         for id in 1..=3 {
             cluster.wait_for_applied(id, last).await;
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn pause_of_one_second_causes_no_election() {
+    for profile in [Profile::Lan, Profile::Regional, Profile::Global] {
+        let cluster = Cluster::three_voters().await;
+        cluster.set_profile(profile);
+        cluster.commit(b"one").await;
+        let before = cluster.leader().await;
+        for round in 0..20 {
+            // The pause begins at a different point of the heartbeat interval in each round.
+            tokio::time::sleep(Duration::from_millis(2_000 + 13 * round)).await;
+            tokio::time::advance(Duration::from_secs(1)).await;
+            assert!(cluster.nodes[&before.0].group.has_quorum(), "{profile:?}");
+        }
+        cluster.commit(b"two").await;
+        assert_eq!(cluster.leader().await, before, "{profile:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn leader_keeps_its_term_when_all_nodes_pause_for_longer_than_the_lease() {
+    let cluster = Cluster::three_voters().await;
+    cluster.set_profile(Profile::Lan);
+    cluster.commit(b"one").await;
+    let before = cluster.leader().await;
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    tokio::time::advance(Duration::from_millis(2_200)).await;
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert_eq!(cluster.leader().await, before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn changed_profile_applies_to_the_next_failover() {
+    let mut cluster = Cluster::three_voters().await;
+    cluster.commit(b"one").await;
+    for profile in [Profile::Lan, Profile::Dedicated, Profile::Lan] {
+        cluster.set_profile(profile);
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        let (lost, _) = cluster.leader().await;
+        let began = Instant::now();
+        cluster.kill(lost).await;
+        cluster.leader().await;
+        let expected = profile.election_max() - profile.heartbeat()..profile.campaign_delay(1);
+        let waited = began.elapsed();
+        assert!(expected.contains(&waited), "{profile:?}: {waited:?}");
+        cluster.start(lost).await;
     }
 }
 
@@ -109,7 +157,7 @@ async fn required_voter_with_longer_log_campaigns_immediately() {
         cluster.wait_for_applied(id, last).await;
     }
     let (lost, term) = cluster.leader().await;
-    tokio::time::sleep(Profile::Lan.election_max() * 2).await;
+    tokio::time::sleep(Profile::Dedicated.election_max() * 2).await;
     cluster.kill(lost).await;
     let (first, second) = (lost % 3 + 1, (lost + 1) % 3 + 1);
     let requests = async {
@@ -473,7 +521,7 @@ async fn recovery_completes_only_after_all_committed_entries_are_applied() {
     // Without a quorum, the node cannot know which of its entries were committed.
     let alone = cluster.nodes[&1]
         .group
-        .wait_for_recovery(Profile::Lan.election_max() * 10);
+        .wait_for_recovery(Profile::Dedicated.election_max() * 10);
     assert_eq!(alone.await, Err(ReadError::QuorumLost));
     cluster.start(2).await;
     cluster.nodes[&1]

@@ -18,8 +18,10 @@ use std::sync::Arc;
 
 use openraft::RaftMetrics;
 use openraft::async_runtime::watch::WatchReceiver;
+use openraft::raft::TransferLeaderRequest;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::profile::Profile;
 use crate::replica::ReplicaShared;
 use crate::serve::RaftInstance;
 use crate::transport::{PeerChannel, Transport};
@@ -39,11 +41,11 @@ pub(crate) async fn run(raft: RaftInstance, shared: Arc<ReplicaShared>, transpor
 }
 
 async fn campaign_loop(raft: RaftInstance, shared: Arc<ReplicaShared>, transport: Transport) {
-    let profile = transport.identity.profile;
-    let lease = profile.election_max();
     let mut rejected_candidate = shared.rejected_candidate.subscribe();
     let mut campaigned_after = None;
     loop {
+        let profile = transport.profile();
+        let lease = profile.election_max();
         let mut last_contact = *shared.last_leader_contact.lock();
         let Some(last) = last_contact.filter(|_| last_contact != campaigned_after) else {
             sleep(lease).await;
@@ -74,6 +76,10 @@ async fn campaign_loop(raft: RaftInstance, shared: Arc<ReplicaShared>, transport
                 () = platform::changed(&mut rejected_candidate) => true,
                 () = sleep_until(until) => false,
             };
+            if until.elapsed() > profile.heartbeat() {
+                // This node did not run for a while, and the leader may not have either.
+                sleep(2 * profile.heartbeat()).await;
+            }
             let candidate = *rejected_candidate.borrow_and_update();
             let is_needed = candidate.is_some_and(|candidate| ranking.is_needed_by(candidate));
             // The leader may have made contact during the wait.
@@ -85,8 +91,27 @@ async fn campaign_loop(raft: RaftInstance, shared: Arc<ReplicaShared>, transport
             }
         }
         campaigned_after = last_contact;
+        end_lease(&raft, profile).await;
         // An error means that openraft has stopped, so no election is needed.
         let _ = raft.trigger().elect(true).await;
+    }
+}
+
+/// Ends openraft's leader lease if the profile's, which has expired, is shorter.
+///
+/// The only way to do so is to announce a transfer, here from the leader to itself. openraft then
+/// keeps no lease for the rest of the term, so `serve` checks the profile's before each pre-vote.
+pub(crate) async fn end_lease(raft: &RaftInstance, profile: Profile) {
+    let (local_id, vote) = {
+        let metrics = raft.metrics();
+        let metrics = metrics.borrow_watched();
+        (metrics.id, metrics.vote)
+    };
+    let leader = vote.leader_id.node_id;
+    if profile.has_short_lease() && leader != local_id {
+        let transfer = TransferLeaderRequest::new(vote, leader, None);
+        // An error means that openraft has stopped, which the caller's next call reports.
+        let _ = raft.handle_transfer_leader(transfer).await;
     }
 }
 
@@ -157,7 +182,7 @@ mod tests {
         let cluster = Cluster::three_voters().await;
         cluster.commit(b"one").await;
         let (leader, _) = cluster.leader().await;
-        sleep(4 * crate::Profile::Lan.election_max()).await;
+        sleep(4 * Profile::Dedicated.election_max()).await;
         let followers = [1, 2, 3].into_iter().filter(|id| *id != leader);
         let followers: Vec<u64> = followers.collect();
         for (from, to) in [(0, 1), (1, 0)] {

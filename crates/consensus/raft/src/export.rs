@@ -1,4 +1,4 @@
-//! Exports a replica's state for a backup, and imports it into an empty node.
+//! Exports a replica's state for a backup, and imports a state into a stopped group.
 
 use std::io;
 use std::sync::atomic::Ordering;
@@ -6,17 +6,18 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use ports::SnapshotView;
 use prost::Message as _;
-use proto_internal::raft::v1 as pb;
-use storage::{ChainHash, EntryId, GroupLog, SnapshotStore};
+use storage::{EntryId, GroupLog, SnapshotStore};
 
+use crate::force_new_cluster::{force_new_cluster, sole_voter};
+use crate::log::to_log_id;
 use crate::replica::Replica;
+use crate::types::{Member, SnapshotMeta, StoredMembership};
+use crate::wire;
 
 /// A replica's state at one log index, in the format of a snapshot.
 pub struct ExportedState {
     /// The index of the last entry that the state contains.
     pub index: u64,
-    /// The snapshot's metadata, which [`import_state`] needs.
-    pub meta: Bytes,
     /// The snapshot's chunks, which are serialized as they are read.
     pub chunks: Box<dyn SnapshotView>,
 }
@@ -34,36 +35,46 @@ impl Replica {
         let frozen = frozen.filter(|frozen| frozen.chain.is_some())?;
         Some(ExportedState {
             index: frozen.meta.last_log_id?.index,
-            meta: frozen.header(),
             chunks: frozen.state,
         })
     }
 }
 
-/// Stores an exported state as the snapshot of a stopped group with an empty log, and makes the log
-/// continue after it. The group still has its old members until `force_new_cluster` replaces them.
+/// Makes `chunks` the state of a stopped group whose only voter is `node`. The log drops its entries
+/// and continues after `index`, which must be beyond its end.
 ///
 /// # Errors
-/// Fails if `meta` is not from an [`ExportedState`], or if a file cannot be written.
+/// Fails if a file cannot be written.
 pub async fn import_state(
     (snapshots, log): (&SnapshotStore, &GroupLog),
-    meta: Bytes,
-    chunks: Vec<Bytes>,
+    (node, member): (u64, Member),
+    index: u64,
+    chunks: impl Iterator<Item = Vec<u8>>,
 ) -> io::Result<()> {
-    let header = pb::SnapshotMeta::decode(meta.clone()).map_err(io::Error::other)?;
-    let chain = ChainHash(header.chain[..].try_into().map_err(io::Error::other)?);
-    let last = header.last_log_id.ok_or(io::ErrorKind::InvalidData)?;
-    let begun = snapshots.begin(log.id(), meta).await;
+    let end = log.last();
+    let chain = end.and_then(|end| log.chain(end.index)).unwrap_or_default();
+    let last = EntryId {
+        term: end.map_or(1, |end| end.term),
+        leader_node: node,
+        index,
+    };
+    let last_log_id = Some(to_log_id(last));
+    let membership = sole_voter(node, member.clone())?;
+    let mut header = wire::meta_to_proto(&SnapshotMeta {
+        last_log_id,
+        last_membership: StoredMembership::new(last_log_id, membership),
+    });
+    header.chain = Bytes::copy_from_slice(&chain.0);
+    let begun = snapshots
+        .begin(log.id(), header.encode_to_vec().into())
+        .await;
     let mut writer = begun.map_err(io::Error::other)?;
     for chunk in chunks {
-        writer.write(chunk).await.map_err(io::Error::other)?;
+        writer.write(chunk.into()).await.map_err(io::Error::other)?;
     }
     writer.finish().await.map_err(io::Error::other)?;
-    log.save_committed(last.encode_to_vec().into());
-    let last = EntryId {
-        term: last.term,
-        leader_node: last.leader_node,
-        index: last.index,
-    };
-    log.purge(last, Some(chain)).await.map_err(io::Error::other)
+    log.purge(last, Some(chain))
+        .await
+        .map_err(io::Error::other)?;
+    force_new_cluster(log, (node, member), Vec::new()).await
 }

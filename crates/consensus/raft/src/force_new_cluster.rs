@@ -13,12 +13,15 @@ use proto_internal::raft::v1 as pb;
 use storage::{GroupLog, LogRecord};
 use tokio::sync::oneshot;
 
+use crate::log::to_log_id;
 use crate::types::{Body, Command, Member, Membership};
+use crate::wire;
 
 /// Makes `node` the only voter of a stopped group by writing directly to its log, without a quorum,
 /// and then appends `commands` for the state machine.
 ///
-/// The entries are durable when this returns. Calling it twice is harmless.
+/// The entries are durable when this returns, and the whole log counts as committed once it is
+/// closed. Calling it twice is harmless.
 ///
 /// # Errors
 /// Fails if the stored vote cannot be decoded or the log cannot be written.
@@ -40,11 +43,7 @@ pub async fn force_new_cluster(
     };
     let saved = log.save_vote(Bytes::from(vote.encode_to_vec())).await;
     saved.map_err(io::Error::other)?;
-    let membership = Membership::new(
-        vec![BTreeSet::from([node])],
-        BTreeMap::from([(node, member)]),
-    );
-    let membership = membership.map_err(|error| io::Error::other(error.to_string()))?;
+    let membership = sole_voter(node, member)?;
     let commands = commands.into_iter().map(Command::Machine);
     let bodies = std::iter::once(Body::blank().with_membership(membership))
         .chain(commands.map(|command| Body::blank().with_normal(command)));
@@ -59,5 +58,16 @@ pub async fn force_new_cluster(
     let appended = log.append(records.collect(), |result| drop(done.send(result)));
     appended.await.map_err(io::Error::other)?;
     let durable = durable.await.map_err(io::Error::other)?;
-    durable.map_err(io::Error::other)
+    durable.map_err(io::Error::other)?;
+    if let Some(last) = log.last() {
+        let committed = wire::log_id_to_proto(&to_log_id(last));
+        log.save_committed(committed.encode_to_vec().into());
+    }
+    Ok(())
+}
+
+pub(crate) fn sole_voter(node: u64, member: Member) -> io::Result<Membership> {
+    let voters = vec![BTreeSet::from([node])];
+    let membership = Membership::new(voters, BTreeMap::from([(node, member)]));
+    membership.map_err(|error| io::Error::other(error.to_string()))
 }

@@ -41,11 +41,12 @@ use crate::error::{MembershipError, StartError};
 use crate::host::Host;
 use crate::log::Log;
 use crate::maintenance::{self, GroupMaintenance, TransferTarget};
+use crate::profile::{Profile, openraft_config};
 use crate::replica::{Replica, ReplicaContext, ReplicaShared, snapshot_header};
 use crate::serve::{GroupRpcHandler, RaftInstance};
 use crate::transport::PeerClientFactory;
 use crate::types::{Command, LeaderId, Member, ProposalResponder, Types};
-use crate::{election_priority, skip};
+use crate::{election_priority, heartbeats, skip};
 
 /// Maximum command size: 2 MiB of payload plus its envelope. The largest command is a routing
 /// configuration, with up to 1 MiB each for its text and its encoded form.
@@ -105,7 +106,7 @@ pub struct RunningGroup {
     proposals: Arc<Semaphore>,
     leadership: watch::Receiver<Leadership>,
     maintenance: GroupMaintenance,
-    _tasks: [AbortOnDrop<()>; 3],
+    _tasks: [AbortOnDrop<()>; 4],
 }
 
 impl Host {
@@ -162,8 +163,7 @@ async fn start(
         compute: host.transport.env.compute.clone(),
     };
     check_purged(&context).await?;
-    let profile = identity.profile;
-    let config = profile.config(&identity.cluster_id, spec.options.trailing_entries);
+    let config = openraft_config(&identity.cluster_id, spec.options.trailing_entries);
     let config = Arc::new(config.validate().map_err(|error| error.to_string())?);
     let peers =
         PeerClientFactory::new(host.transport.clone(), spec.group.0).with_log(log.clone(), &shared);
@@ -188,23 +188,22 @@ async fn start(
     let maintenance =
         GroupMaintenance::new(&host, &raft, &shared, context, spec.wal, &spec.options);
     let (leadership_tx, leadership) = watch::channel(Leadership::default());
-    let leadership_task = maintenance::publish_leadership(
-        raft.clone(),
-        Arc::clone(&shared),
-        identity.node_id,
-        leadership_tx,
-    );
+    let node = identity.node_id;
+    let leadership_task =
+        maintenance::publish_leadership(raft.clone(), Arc::clone(&shared), node, leadership_tx);
     let election_task =
-        election_priority::run(raft.clone(), Arc::clone(&shared), host.transport.clone());
+        election_priority::run(raft.clone(), shared.clone(), host.transport.clone());
+    let heartbeat_task = heartbeats::run(raft.clone(), host.clone());
     let executor = host.transport.env.raft.clone();
     let tasks = [
         executor.spawn("raft-leadership", leadership_task),
         executor.spawn("raft-succession", election_task),
+        executor.spawn("raft-heartbeats", heartbeat_task),
         executor.spawn("raft-upkeep", maintenance.clone().run()),
     ];
     Ok(Arc::new(RunningGroup {
         group: spec.group,
-        node: identity.node_id,
+        node,
         proposals: Arc::new(Semaphore::new(spec.options.proposals_max)),
         leadership,
         _tasks: tasks.map(|task| task.abort_on_drop()),
@@ -243,6 +242,12 @@ impl RunningGroup {
     #[must_use]
     pub fn id(&self) -> GroupId {
         self.group
+    }
+
+    /// Returns the current timing profile.
+    #[must_use]
+    pub fn profile(&self) -> Profile {
+        self.host.profile()
     }
 
     /// Sets the initial members of a new group. Call this once, on one of the members.
@@ -391,7 +396,7 @@ impl RunningGroup {
                 leader: metrics.current_leader,
             });
         }
-        let lease = self.host.transport.identity.profile.election_max();
+        let lease = self.profile().election_max();
         if !maintenance::can_lead(&metrics, &self.shared, to, lease) {
             return Err(TransferLeadershipError::NoTarget);
         }
@@ -584,7 +589,7 @@ impl Group<AnyReply> for RunningGroup {
         let metrics = self.raft_metrics();
         let membership = metrics.membership_config.membership();
         let sets = membership.get_joint_config().iter();
-        let lease = self.host.transport.identity.profile.election_max();
+        let lease = self.profile().election_max();
         let quorum_ok = is_quorum_confirmed(&metrics, lease);
         GroupStatus {
             term: metrics.current_term,
@@ -602,14 +607,18 @@ impl Group<AnyReply> for RunningGroup {
         }
     }
 
+    fn leader_lease(&self) -> Duration {
+        self.profile().election_max()
+    }
+
     fn has_quorum(&self) -> bool {
-        let lease = self.host.transport.identity.profile.election_max();
+        let lease = self.profile().election_max();
         self.with_metrics(|metrics| is_quorum_confirmed(metrics, lease))
     }
 
     async fn transfer_leadership(&self) -> Result<(), TransferLeadershipError> {
         let metrics = self.raft_metrics();
-        let lease = self.host.transport.identity.profile.election_max();
+        let lease = self.profile().election_max();
         match maintenance::best_transfer_target(&metrics, &self.shared, lease) {
             Some(next) => self.transfer_leadership_to(next).await,
             None if metrics.current_leader == Some(self.node) => {
@@ -623,7 +632,7 @@ impl Group<AnyReply> for RunningGroup {
 }
 
 /// Returns true if this replica is the leader and the only voter, so it needs no acknowledgments.
-fn is_sole_voter(metrics: &RaftMetrics<Types>) -> bool {
+pub(crate) fn is_sole_voter(metrics: &RaftMetrics<Types>) -> bool {
     let voters = || metrics.membership_config.membership().voter_ids();
     metrics.state.is_leader() && voters().all(|voter| voter == metrics.id)
 }
@@ -722,6 +731,10 @@ impl<M: StateMachine> Group<M::Reply> for GroupHandle<M> {
 
     fn status(&self) -> GroupStatus {
         self.running.status()
+    }
+
+    fn leader_lease(&self) -> Duration {
+        self.running.leader_lease()
     }
 
     fn has_quorum(&self) -> bool {
@@ -891,7 +904,7 @@ impl RunningGroup {
     /// method allows the same time. It takes one round trip if all voters are healthy, and returns
     /// immediately if no entries are in flight.
     pub async fn transfer_targets(&self) -> Vec<u64> {
-        let profile = self.host.transport.identity.profile;
+        let profile = self.profile();
         let responsive = |metrics: &RaftMetrics<Types>| {
             let mut transfer_targets = maintenance::transfer_targets(metrics, &self.shared);
             transfer_targets.retain(|target| target.unavailable_for <= profile.election_max());
@@ -905,7 +918,7 @@ impl RunningGroup {
                 .all(|target| target.matched >= last_index)
         };
         // A timeout is not an error: voters that are still behind are filtered out below.
-        let wait = self.raft.wait(Some(profile.election_min()));
+        let wait = self.raft.wait(Some(profile.election_max() * 3 / 4));
         let _ = wait.metrics(all_caught_up, "voters have caught up").await;
         caught_up_nodes(responsive(&self.raft_metrics()), last_index)
     }

@@ -14,6 +14,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::directory::Directory;
 use crate::error::StartError;
 use crate::log::write_initial_vote;
+use crate::profile::Profile;
 use crate::rollback_guard::RollbackGuard;
 use crate::ticks::TickSchedule;
 use crate::transport::{Identity, Inbox, RECEIVE_BYTES_MAX, Transport};
@@ -51,6 +52,17 @@ impl Host {
             tick_schedule,
             stop,
         }
+    }
+
+    /// Returns the timing profile that the groups use.
+    #[must_use]
+    pub fn profile(&self) -> Profile {
+        self.transport.profile()
+    }
+
+    /// Changes the timing profile of all groups, while they run.
+    pub fn set_profile(&self, profile: Profile) {
+        self.transport.profile.set(profile);
     }
 
     /// Returns the gRPC service to mount on the peer listener. Configure the server with

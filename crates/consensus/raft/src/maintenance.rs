@@ -26,6 +26,8 @@ use crate::stall::{CommitSample, StallDetector, StallRemedy};
 use crate::transport::Transport;
 use crate::types::{LeaderId, Types};
 
+/// The interval between maintenance checks.
+const CHECK_INTERVAL: Duration = Duration::from_millis(300);
 /// The delay before retrying a failed snapshot, for example after the disk was full.
 const SNAPSHOT_RETRY: Duration = Duration::from_secs(10);
 /// Minimum interval between leadership transfers by a leader whose state machine has halted. If
@@ -255,10 +257,9 @@ impl GroupMaintenance {
         }
     }
 
-    /// Runs the maintenance checks once per election timeout until the group stops.
+    /// Runs the maintenance checks until the group stops.
     pub(crate) async fn run(self) {
-        let interval = self.transport.identity.profile.election_max();
-        let mut stall = StallDetector::new(interval * 2);
+        let mut stall = StallDetector::default();
         let mut snapshots = SnapshotTask::default();
         let mut abandoned_at = None;
         let stop = self.transport.stop.clone();
@@ -266,13 +267,13 @@ impl GroupMaintenance {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
-                () = tokio::time::sleep(interval) => {}
+                () = tokio::time::sleep(CHECK_INTERVAL) => {}
             }
             let metrics = self.raft.metrics().borrow_watched().clone();
             if metrics.running_state.is_err() {
                 return;
             }
-            self.check_for_stall(&metrics, &mut stall, interval).await;
+            self.check_for_stall(&metrics, &mut stall).await;
             self.transfer_if_halted(&metrics, &mut abandoned_at).await;
             self.snapshot_if_due(&mut snapshots);
             self.relocate_log_tails(&mut snapshots);
@@ -313,12 +314,8 @@ impl GroupMaintenance {
         );
     }
 
-    async fn check_for_stall(
-        &self,
-        metrics: &RaftMetrics<Types>,
-        stall: &mut StallDetector,
-        lease: Duration,
-    ) {
+    async fn check_for_stall(&self, metrics: &RaftMetrics<Types>, stall: &mut StallDetector) {
+        let lease = self.transport.profile().election_max();
         let acked = metrics.last_quorum_acked.as_ref();
         let observed = CommitSample {
             leads_with_quorum: metrics.state.is_leader()
@@ -326,7 +323,7 @@ impl GroupMaintenance {
             last_log: metrics.last_log_index,
             committed: metrics.cluster_committed.as_ref().map(|id| id.index),
         };
-        let remedy = stall.step(Instant::now(), observed);
+        let remedy = stall.step(Instant::now(), observed, lease * 2);
         let has_space = !self.is_disk_full();
         let could_commit = |here| others_could_commit(metrics, &self.shared, (lease, here));
         // All groups share the log, so an idle group can detect full disks before its first entry
@@ -356,7 +353,9 @@ impl GroupMaintenance {
     /// Returns true if a new proposal would block until disk space is freed. If only the leader's
     /// disk is full, the other voters can still commit.
     pub(crate) fn is_blocked_by_full_disk(&self) -> bool {
-        self.shared.blocked_by_full_disk.load(Ordering::Relaxed) && self.is_disk_full()
+        let is_own_disk_full = self.context.log.is_full();
+        self.shared.lacks_quorum_with_space(is_own_disk_full)
+            || (self.shared.blocked_by_full_disk.load(Ordering::Relaxed) && self.is_disk_full())
     }
 
     fn is_disk_full(&self) -> bool {
@@ -384,7 +383,7 @@ impl GroupMaintenance {
 
     /// Transfers leadership to the best available voter. Returns false if there is none.
     async fn transfer_leadership(&self, metrics: &RaftMetrics<Types>, reason: &str) -> bool {
-        let lease = self.transport.identity.profile.election_max();
+        let lease = self.transport.profile().election_max();
         let Some(to) = best_transfer_target(metrics, &self.shared, lease) else {
             return false;
         };

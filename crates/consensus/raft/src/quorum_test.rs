@@ -91,7 +91,7 @@ async fn abandoned_snapshots_do_not_accumulate_or_block_later_ones() {
     cluster.start(lagging).await;
     // Each attempt fails at its first chunk. Allow far more attempts than a stream accepts
     // concurrently.
-    tokio::time::sleep(100 * Profile::Lan.append_deadline()).await;
+    tokio::time::sleep(100 * Profile::Dedicated.append_deadline()).await;
     let paths = cluster.disk(lagging).paths();
     let begun = paths.iter().filter(|path| path.starts_with("/snapshots"));
     assert!(begun.count() <= 1, "{paths:?}");
@@ -116,7 +116,7 @@ async fn block_follower_on_disk(cluster: &Cluster) -> u64 {
     disk.faults(|faults| faults.fail_every_nth_read = 1);
     // Slow down the others so that the follower receives all three entries before the first
     // commits.
-    others_sync_in(Profile::Lan.heartbeat() / 2);
+    others_sync_in(Profile::Dedicated.heartbeat() / 2);
     let group = &cluster.nodes[&leader].group;
     let large = || group.propose(term, Bytes::from_static(LARGE));
     let proposed = tokio::join!(large(), large(), large());
@@ -185,7 +185,7 @@ async fn leader_reports_quorum_loss_within_two_election_timeouts() {
     tokio::time::timeout(TEST_TIMEOUT, lapsed)
         .await
         .expect("the leader still reports a quorum");
-    assert!(lost.elapsed() <= Profile::Lan.election_max() * 2);
+    assert!(lost.elapsed() <= Profile::Dedicated.election_max() * 2);
     let read = tokio::time::timeout(TEST_TIMEOUT, read)
         .await
         .expect("the read timed out");
@@ -223,7 +223,7 @@ async fn check_stalled_followers(voters: u64, slow: usize) {
     let proposed = group.propose(term, Bytes::from_static(b"two"));
     let reading = async {
         for _ in 0..50 {
-            tokio::time::sleep(Profile::Lan.election_max() / 4).await;
+            tokio::time::sleep(Profile::Dedicated.election_max() / 4).await;
             assert!(group.status().quorum_ok);
             group.linearize().await.expect("the read should succeed");
         }
@@ -251,6 +251,28 @@ async fn proposals_fail_fast_while_all_disks_are_full() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn no_proposal_is_left_in_doubt_when_most_disks_fill_up() {
+    for is_leader_full in [true, false] {
+        let cluster = Cluster::three_voters().await;
+        cluster.commit(b"one").await;
+        let (leader, term) = cluster.leader().await;
+        let full = [1, 2, 3].into_iter();
+        let full = Vec::from_iter(full.filter(|node| is_leader_full || *node != leader));
+        set_disk_capacity(&cluster, &full, Some(0));
+        let refused = loop {
+            let group = &cluster.nodes[&leader].group;
+            let proposing = group.propose(term, vec![0_u8; 4 * 1024].into());
+            let outcome = tokio::time::timeout(TEST_TIMEOUT, proposing).await;
+            if let Err(refused) = outcome.expect("a proposal is waiting for disk space") {
+                break refused;
+            }
+            tokio::time::sleep(Profile::Dedicated.heartbeat()).await;
+        };
+        assert_eq!(refused, ProposeError::DiskFull);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn leader_with_full_disk_stays_leader_when_only_one_disk_has_space() {
     let cluster = Cluster::three_voters().await;
     cluster.commit(b"one").await;
@@ -263,7 +285,7 @@ async fn leader_with_full_disk_stays_leader_when_only_one_disk_has_space() {
     );
     let group = &cluster.nodes[&led.0].group;
     for _ in 0..50 {
-        tokio::time::sleep(Profile::Lan.election_max() / 4).await;
+        tokio::time::sleep(Profile::Dedicated.election_max() / 4).await;
         let read = tokio::time::timeout(TEST_TIMEOUT, group.linearize()).await;
         read.expect("the read timed out")
             .expect("the read should succeed");
@@ -316,7 +338,7 @@ async fn fill_by_another_group(cluster: &Cluster, node: u64, records: u64) {
         log.append(vec![record], drop)
             .await
             .expect("the append should be accepted");
-        tokio::time::sleep(Profile::Lan.election_max() * 2).await;
+        tokio::time::sleep(Profile::Dedicated.election_max() * 2).await;
     }
 }
 
@@ -337,7 +359,7 @@ async fn propose_until_rejected(cluster: &Cluster) -> ProposeError {
     let refused = async {
         loop {
             let proposing = group.propose(term, large.clone());
-            match tokio::time::timeout(Profile::Lan.election_max(), proposing).await {
+            match tokio::time::timeout(Profile::Dedicated.election_max(), proposing).await {
                 // The proposal either committed or is waiting for disk space.
                 Ok(Ok(_)) | Err(_) => {}
                 Ok(Err(error)) => return error,
@@ -357,8 +379,8 @@ async fn follower_of_a_leader_without_quorum_has_no_quorum_contact() {
     let survivor = others.next().unwrap();
     let follower = cluster.nodes[&survivor].group.clone();
     // A new leader receives its first quorum acknowledgment one heartbeat later.
-    tokio::time::sleep(Profile::Lan.heartbeat() * 2).await;
-    let silent = Profile::Lan.election_max() * 3;
+    tokio::time::sleep(Profile::Dedicated.heartbeat() * 2).await;
+    let silent = Profile::Dedicated.election_max() * 3;
     assert!(follower.has_quorum_contact(silent));
     for id in others {
         cluster.kill(id).await;

@@ -93,6 +93,8 @@ pub(crate) struct ReplicaShared {
     pub(crate) tick_pause: Arc<TickPause>,
     /// The last candidate whose pre-vote this replica rejected because its log was behind.
     pub(crate) rejected_candidate: watch::Sender<Option<u64>>,
+    /// The followers that have reported a full disk.
+    full_followers: Mutex<Vec<u64>>,
     /// The followers whose disks are delaying this leader's appends, and when each stall began.
     pub(crate) stalled_followers: Mutex<BTreeMap<u64, Instant>>,
     /// openraft's metrics for this replica, set once it has started.
@@ -128,6 +130,7 @@ impl ReplicaShared {
             last_quorum_contact: Mutex::new(None),
             tick_pause: Arc::default(),
             rejected_candidate: watch::Sender::new(None),
+            full_followers: Mutex::default(),
             stalled_followers: Mutex::default(),
             raft_metrics: OnceLock::new(),
             synthesized_acks: Arc::default(),
@@ -147,6 +150,30 @@ impl ReplicaShared {
         } else {
             stalled_followers.remove(&node);
         }
+    }
+
+    /// Records whether a follower's disk is full.
+    pub(crate) fn record_full_disk(&self, node: u64, is_full: bool) {
+        let mut full_followers = self.full_followers.lock();
+        full_followers.retain(|known| *known != node);
+        full_followers.extend(is_full.then_some(node));
+    }
+
+    /// Returns true if this replica leads, and the voters whose disks have space are no quorum.
+    pub(crate) fn lacks_quorum_with_space(&self, is_own_disk_full: bool) -> bool {
+        let mut full = self.full_followers.lock().clone();
+        let raft = self.raft_metrics.get();
+        let Some(raft) = raft.filter(|_| is_own_disk_full || !full.is_empty()) else {
+            return false;
+        };
+        let metrics = raft.borrow_watched();
+        full.extend(is_own_disk_full.then_some(metrics.id));
+        let configs = metrics.membership_config.membership().get_joint_config();
+        metrics.state.is_leader()
+            && configs.iter().any(|voters| {
+                let with_space = voters.iter().filter(|node| !full.contains(node));
+                with_space.count() <= voters.len() / 2
+            })
     }
 
     /// Returns how long a follower has been unable to contribute to a quorum, because it is

@@ -6,7 +6,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::StreamExt;
@@ -22,8 +21,10 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 
+use crate::election_priority::end_lease;
 use crate::incarnation::IdentityConflict;
 use crate::log::{committed, stored_vote, to_log_id};
+use crate::profile::SharedProfile;
 use crate::replica::{Replica, ReplicaContext, ReplicaShared, SnapshotBody};
 use crate::rollback_guard::RollbackGuard;
 use crate::transport::{InboundHandler, PeerResponse, SnapshotPart, Transport, failure};
@@ -39,10 +40,7 @@ pub(crate) struct GroupRpcHandler {
     context: ReplicaContext,
     shared: Arc<ReplicaShared>,
     guard: RollbackGuard,
-    /// The heartbeat interval.
-    heartbeat: Duration,
-    /// How long a heartbeat response waits for the disk before it is sent anyway.
-    disk_wait_max: Duration,
+    profile: SharedProfile,
 }
 
 impl GroupRpcHandler {
@@ -52,16 +50,12 @@ impl GroupRpcHandler {
         shared: Arc<ReplicaShared>,
         transport: &Transport,
     ) -> Arc<Self> {
-        let profile = transport.identity.profile;
         Arc::new(Self {
             raft,
             context,
             shared,
             guard: transport.guard.clone(),
-            // The leader waits one heartbeat interval for the response. Leave most of it for
-            // network latency.
-            disk_wait_max: profile.heartbeat() / 4,
-            heartbeat: profile.heartbeat(),
+            profile: transport.profile.clone(),
         })
     }
 }
@@ -153,7 +147,8 @@ impl GroupRpcHandler {
     /// openraft responds only after all earlier appends are durable. With a slow or full disk, the
     /// leader would otherwise lose its quorum and reads would fail.
     async fn heartbeat_overdue(&self, leader: Vote) {
-        tokio::time::sleep(self.disk_wait_max).await;
+        // Leave most of the time that the leader waits for network latency.
+        tokio::time::sleep(self.profile.get().election_max() / 12).await;
         let follows = move |state: &RaftState<Types>| *state.vote_ref() == leader;
         if !matches!(self.raft.with_raft_state(follows).await, Ok(true)) {
             std::future::pending::<()>().await;
@@ -179,8 +174,15 @@ impl InboundHandler for GroupRpcHandler {
             Err(answer) => return answer,
         };
         let (candidate, candidate_last_log) = (request.vote.leader_id.node_id, request.last_log_id);
+        let profile = self.profile.get();
+        let last_contact = *self.shared.last_leader_contact.lock();
+        let supports_leader = last_contact.is_some_and(|at| at.elapsed() <= profile.election_max());
+        if !supports_leader && last_contact.is_some() {
+            end_lease(&self.raft, profile).await;
+        }
         match self.raft.pre_vote(request).await {
-            Ok(answer) => {
+            Ok(mut answer) => {
+                answer.vote_granted &= !supports_leader;
                 if !answer.vote_granted && candidate_last_log < answer.last_log_id {
                     self.shared.rejected_candidate.send_replace(Some(candidate));
                 }
@@ -228,11 +230,16 @@ impl InboundHandler for GroupRpcHandler {
                 *self.shared.last_quorum_contact.lock() = now;
             }
             // openraft restarted its election timer after the call arrived, so this pause is safe.
-            let pause = self.heartbeat.saturating_sub(arrived.elapsed());
+            let pause = self
+                .profile
+                .get()
+                .heartbeat()
+                .saturating_sub(arrived.elapsed());
             self.shared.tick_pause.begin(pause);
         }
         PeerResponse::Append(pb::AppendResponse {
             disk_stalled: disk_stalled || self.context.log.is_full(),
+            disk_full: self.context.log.is_full(),
             ..append_response(&self.context.log, &answer)
         })
     }

@@ -24,9 +24,8 @@ pub(crate) enum StallRemedy {
 }
 
 /// Detects when a leader with a quorum stops committing entries.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct StallDetector {
-    timeout: Duration,
     committed: Option<u64>,
     since: Option<Instant>,
     /// Whether the append streams have already been reconnected during the current stall.
@@ -34,16 +33,13 @@ pub(crate) struct StallDetector {
 }
 
 impl StallDetector {
-    pub(crate) fn new(timeout: Duration) -> Self {
-        Self {
-            timeout,
-            committed: None,
-            since: None,
-            reconnected: false,
-        }
-    }
-
-    pub(crate) fn step(&mut self, now: Instant, sample: CommitSample) -> StallRemedy {
+    /// Returns the remedy that is due. Each remedy gets `timeout` to work.
+    pub(crate) fn step(
+        &mut self,
+        now: Instant,
+        sample: CommitSample,
+        timeout: Duration,
+    ) -> StallRemedy {
         let pending = sample.leads_with_quorum && sample.last_log > sample.committed;
         if !pending || sample.committed != self.committed {
             self.committed = sample.committed;
@@ -52,7 +48,7 @@ impl StallDetector {
             return StallRemedy::None;
         }
         let since = *self.since.get_or_insert(now);
-        if now - since < self.timeout {
+        if now - since < timeout {
             return StallRemedy::None;
         }
         self.since = Some(now);
@@ -68,6 +64,8 @@ impl StallDetector {
 mod tests {
     use super::*;
 
+    const TIMEOUT: Duration = Duration::from_millis(600);
+
     fn stuck() -> CommitSample {
         CommitSample {
             leads_with_quorum: true,
@@ -79,14 +77,17 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn stalled_leader_reconnects_streams_then_transfers_leadership() {
         let start = Instant::now();
-        let mut stall = StallDetector::new(Duration::from_millis(600));
+        let mut stall = StallDetector::default();
         let at = |ms| start + Duration::from_millis(ms);
-        assert_eq!(stall.step(at(0), stuck()), StallRemedy::None);
-        assert_eq!(stall.step(at(300), stuck()), StallRemedy::None);
-        assert_eq!(stall.step(at(600), stuck()), StallRemedy::ReconnectAppends);
-        assert_eq!(stall.step(at(900), stuck()), StallRemedy::None);
+        assert_eq!(stall.step(at(0), stuck(), TIMEOUT), StallRemedy::None);
+        assert_eq!(stall.step(at(300), stuck(), TIMEOUT), StallRemedy::None);
         assert_eq!(
-            stall.step(at(1_200), stuck()),
+            stall.step(at(600), stuck(), TIMEOUT),
+            StallRemedy::ReconnectAppends
+        );
+        assert_eq!(stall.step(at(900), stuck(), TIMEOUT), StallRemedy::None);
+        assert_eq!(
+            stall.step(at(1_200), stuck(), TIMEOUT),
             StallRemedy::TransferLeadership
         );
     }
@@ -94,7 +95,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn no_action_if_leader_commits_or_has_no_quorum() {
         let start = Instant::now();
-        let mut stall = StallDetector::new(Duration::from_millis(600));
+        let mut stall = StallDetector::default();
         let at = |ms| start + Duration::from_millis(ms);
         let without_quorum = CommitSample {
             leads_with_quorum: false,
@@ -104,10 +105,13 @@ mod tests {
             committed: Some(8),
             ..stuck()
         };
-        assert_eq!(stall.step(at(0), stuck()), StallRemedy::None);
-        assert_eq!(stall.step(at(700), without_quorum), StallRemedy::None);
-        assert_eq!(stall.step(at(800), stuck()), StallRemedy::None);
-        assert_eq!(stall.step(at(1_300), moved), StallRemedy::None);
-        assert_eq!(stall.step(at(1_600), moved), StallRemedy::None);
+        assert_eq!(stall.step(at(0), stuck(), TIMEOUT), StallRemedy::None);
+        assert_eq!(
+            stall.step(at(700), without_quorum, TIMEOUT),
+            StallRemedy::None
+        );
+        assert_eq!(stall.step(at(800), stuck(), TIMEOUT), StallRemedy::None);
+        assert_eq!(stall.step(at(1_300), moved, TIMEOUT), StallRemedy::None);
+        assert_eq!(stall.step(at(1_600), moved, TIMEOUT), StallRemedy::None);
     }
 }

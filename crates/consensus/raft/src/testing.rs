@@ -170,7 +170,7 @@ pub(crate) fn identity(node_id: u64) -> Identity {
     Identity {
         cluster_id: "test".to_owned(),
         node_id,
-        profile: Profile::Lan,
+        profile: Profile::Dedicated,
     }
 }
 
@@ -287,6 +287,12 @@ impl Cluster {
     }
 
     /// Returns true if node `from` already has a connection for sending vote requests to node `to`.
+    pub(crate) fn set_profile(&self, profile: Profile) {
+        for node in self.nodes.values() {
+            node.host.set_profile(profile);
+        }
+    }
+
     pub(crate) async fn is_connected(&self, from: u64, to: u64) -> bool {
         let link = self.nodes[&from]
             .host

@@ -1,7 +1,7 @@
 //! The async runtime for openraft: Tokio, with the ticks of all groups on a node aligned.
 //!
-//! By default each replica ticks about 50 times per second at its own phase, and these wakeups
-//! dominate the CPU usage of an idle process. Aligning the ticks lets one wakeup serve all groups.
+//! By default each replica ticks at its own phase, and these wakeups dominate the CPU usage of an
+//! idle process. Aligning the ticks lets one wakeup serve all groups.
 //!
 //! A tick that has work to do is never early and at most `TICK_INTERVAL` late. Other timers are not
 //! delayed. Each node picks a random phase, so nodes that start together do not tick together.
@@ -17,7 +17,7 @@ use platform::Random;
 use tokio::sync::Notify;
 
 /// The interval between openraft's timer ticks, which are aligned across all Raft groups on a node
-/// so that they share wakeups. It is close to openraft's shortest tick period, so no tick is lost.
+/// so that they share wakeups. It is shorter than openraft's tick period, so no tick is lost.
 const TICK_INTERVAL: Duration = Duration::from_millis(20);
 /// How long openraft batches disk write notifications. It uses the same `sleep_until` call as for
 /// ticks, but these sleeps must not be aligned because that would delay commits.
@@ -100,6 +100,12 @@ impl TickSchedule {
         Self { origin }
     }
 
+    /// Waits for the next multiple of `interval` on this schedule, which all groups reach together.
+    pub(crate) async fn next_multiple_of(self, interval: Duration) {
+        let soon = TokioInstant::now() + Duration::from_millis(1);
+        TokioRuntime::sleep_until(round_up(soon, self.origin, interval)).await;
+    }
+
     /// Runs `starting` so that every task openraft spawns from it follows this schedule, except
     /// while `pause` is active.
     pub(crate) fn scope<F: Future>(
@@ -114,13 +120,17 @@ impl TickSchedule {
 
 /// Rounds `deadline` up to the next multiple of `TICK_INTERVAL` after `origin`.
 fn aligned(deadline: TokioInstant, origin: TokioInstant) -> TokioInstant {
+    round_up(deadline, origin, TICK_INTERVAL)
+}
+
+fn round_up(deadline: TokioInstant, origin: TokioInstant, interval: Duration) -> TokioInstant {
     let since = deadline.saturating_duration_since(origin);
-    let over = since.as_micros() % TICK_INTERVAL.as_micros();
+    let over = since.as_micros() % interval.as_micros();
     let over = Duration::from_micros(u64::try_from(over).unwrap_or(0));
     if over.is_zero() {
         deadline
     } else {
-        deadline + (TICK_INTERVAL - over)
+        deadline + (interval - over)
     }
 }
 

@@ -35,7 +35,7 @@ pub(crate) use link::{Link, PeerResponse};
 pub(crate) use peer::PeerClientFactory;
 
 use crate::directory::{Directory, MembershipStatus};
-use crate::profile::Profile;
+use crate::profile::{Profile, SharedProfile};
 use crate::rollback_guard::{RollbackGuard, WATERMARK_INTERVAL};
 
 /// Maximum size of a received message: twice the append batch limit, so that a batch always fits.
@@ -77,7 +77,8 @@ pub struct Identity {
     pub cluster_id: String,
     /// This node's ID.
     pub node_id: u64,
-    /// The cluster's timing profile (set of Raft timeouts), which must match the peer's.
+    /// The timing profile (set of Raft timeouts) until [`Host::set_profile`](crate::Host::set_profile)
+    /// changes it.
     pub profile: Profile,
 }
 
@@ -118,6 +119,7 @@ pub(crate) struct Transport {
     pub(crate) directory: Directory,
     pub(crate) guard: RollbackGuard,
     pub(crate) stop: CancellationToken,
+    pub(crate) profile: SharedProfile,
     groups: Arc<RwLock<BTreeMap<u32, Arc<dyn InboundHandler>>>>,
     links: Arc<Mutex<Links>>,
 }
@@ -132,6 +134,7 @@ impl Transport {
     ) -> Self {
         Self {
             env,
+            profile: SharedProfile::new(identity.profile),
             identity: Arc::new(identity),
             directory,
             guard,
@@ -139,6 +142,11 @@ impl Transport {
             groups: Arc::default(),
             links: Arc::default(),
         }
+    }
+
+    /// Returns the current timing profile.
+    pub(crate) fn profile(&self) -> Profile {
+        self.profile.get()
     }
 
     /// Registers the handler for peer calls to `group`.

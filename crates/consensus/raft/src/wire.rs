@@ -230,6 +230,7 @@ pub fn append_response_to_proto(response: &StreamAppendResult<Types>) -> pb::App
         outcome: Some(outcome),
         committed: None,
         disk_stalled: false,
+        disk_full: false,
     }
 }
 

@@ -87,6 +87,7 @@ impl Wal {
             options,
             health: watch::Sender::new(WalHealth::Healthy),
             is_rolling: false.into(),
+            active_free_bytes: 0.into(),
             position: SyncPosition::default(),
             metrics: WalMetrics::default(),
             journal: options.journal.map(|limits| Journal::new(env, dir, limits)),

@@ -8,7 +8,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use mutants::mutant;
-use records::{Time, Txn};
+use records::{Era, Time, Txn};
 
 use super::archive::SEALS_MAX;
 use super::checkpoint::Digest;
@@ -70,6 +70,17 @@ impl Cell {
     /// applied. Only `codec::cell::HashChainApplier` calls this.
     pub fn set_chain(&mut self, chain: Digest) {
         self.state.meta.chain = chain;
+    }
+
+    /// Makes every number that the cell issues continue above `era`. The caller must also continue
+    /// the log above it. `cells` are all cells of the new cluster.
+    ///
+    /// This is not a command. It is applied to a snapshot before the cell has any replica.
+    pub fn begin_era(&mut self, era: Era, cells: &[CellId], cluster_id: &str, wall_ms: u64) {
+        let own = self.state.meta.cell;
+        let others = cells.iter().copied().filter(|cell| *cell != own);
+        self.state.skip_offers_to(era, others);
+        self.state.records.begin_era(era, cluster_id, wall_ms);
     }
 
     /// Returns the mutable state, so that tests can inject faults.

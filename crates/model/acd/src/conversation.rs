@@ -146,9 +146,9 @@ pub struct Conversation {
     pub handled_ms: u64,
     /// Agents who declined the conversation and are temporarily not offered it again.
     pub skipped_agents: Vec<SkippedAgent>,
-    /// The transcript. The item with sequence number n is at index n - 1.
+    /// The transcript, ordered by sequence number.
     pub items: Items,
-    /// Internal notes, which the customer never sees. The note with number n is at index n - 1.
+    /// Internal notes, which the customer never sees, ordered by number.
     pub remarks: Vec<Arc<RemarkItem>>,
     /// The number of transcript items that are messages.
     pub messages: u32,
@@ -438,7 +438,12 @@ impl Phase {
 impl Conversation {
     /// Returns the sequence number of the last transcript item, or 0 if there is none.
     pub fn last_sequence(&self) -> Sequence {
-        Sequence(self.items.len() as u64)
+        self.items.last_sequence()
+    }
+
+    /// Returns the number of the last internal note, or 0 if there is none.
+    pub fn last_note(&self) -> u64 {
+        self.remarks.last().map_or(0, |note| note.number)
     }
 
     /// Validates that a cursor (the sequence number of the last item that a client received) is not
@@ -457,8 +462,7 @@ impl Conversation {
 
     /// Returns up to `limit` transcript items after `cursor`.
     pub fn items_after(&self, cursor: Sequence, limit: usize) -> std::iter::Take<items::Iter<'_>> {
-        let from = usize::try_from(cursor.0).unwrap_or(usize::MAX);
-        self.items.after(from).take(limit)
+        self.items.after(self.items.count_upto(cursor)).take(limit)
     }
 
     /// Returns the message with this ID and author, if any.

@@ -26,11 +26,6 @@ use super::transcript::{Author, Item, ItemKind, RemarkItem, RequeueReason};
 use types::ids::{AgentId, Body, CellTime, LogIndex, OfferId, OwnerEpoch, RequestId, Sequence};
 use types::routing_config::QueueConfig;
 
-/// Returns the owner epoch (a conversation's fencing token) that follows `epoch`.
-pub(crate) fn next_epoch(epoch: OwnerEpoch) -> OwnerEpoch {
-    OwnerEpoch(epoch.0.saturating_add(1))
-}
-
 /// The events produced so far by one step of applying a log entry, such as deciding its command or
 /// firing one timer.
 pub(crate) struct EventBatch<'a> {
@@ -122,7 +117,8 @@ impl<'a> EventBatch<'a> {
                 1
             }
         };
-        let sequence = Sequence(conversation.last_sequence().0 + added);
+        let era = self.state.era_of(conversation);
+        let sequence = Sequence(era.next(conversation.last_sequence().0) + added - 1);
         let item = Item {
             sequence: match mutant!(SequenceSkipped) {
                 true => Sequence(sequence.0 + 1),
@@ -156,7 +152,10 @@ impl<'a> EventBatch<'a> {
     ) -> Result<(), Refusal> {
         conversation.check_room(STAFF_LIMIT, body.bytes.len())?;
         let remark = RemarkItem {
-            number: conversation.remarks.len() as u64 + 1,
+            number: self
+                .state
+                .era_of(conversation)
+                .next(conversation.last_note()),
             after: conversation.last_sequence(),
             at: self.now(),
             wall_ms: self.state.meta.wall_ms,
@@ -373,7 +372,7 @@ impl<'a> EventBatch<'a> {
         reason: RequeueReason,
         waiting: Waiting,
     ) {
-        let epoch = next_epoch(conversation.owner_epoch);
+        let epoch = self.state.next_epoch(conversation);
         self.end_work(conversation);
         self.push_item(conversation, ItemKind::Requeued { reason });
         self.set_phase(conversation, Phase::Queued(waiting), epoch);

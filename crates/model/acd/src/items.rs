@@ -15,7 +15,7 @@ use serde::{Serialize, Serializer};
 
 use super::dedup_index::MessageDedupIndex;
 use super::transcript::Item;
-use types::ids::RequestId;
+use types::ids::{RequestId, Sequence};
 
 #[cfg(test)]
 mod items_test;
@@ -68,6 +68,19 @@ impl Items {
     /// Returns the last item.
     pub fn last(&self) -> Option<Item> {
         self.iter().next_back()
+    }
+
+    /// Returns the sequence number of the last item, or 0 if there is none.
+    pub fn last_sequence(&self) -> Sequence {
+        let last = self.packed.last();
+        last.and_then(|packed| pack::sequence(packed))
+            .unwrap_or_default()
+    }
+
+    /// Returns the number of items whose sequence number is at most `sequence`.
+    pub fn count_upto(&self, sequence: Sequence) -> usize {
+        self.packed
+            .partition_point(|packed| pack::sequence(packed) <= Some(sequence))
     }
 
     /// Returns the item at a zero-based index.

@@ -53,6 +53,7 @@ mod contracts;
 mod costs;
 mod decide;
 mod defects;
+mod era;
 mod event_batch;
 mod evolve;
 mod feed;

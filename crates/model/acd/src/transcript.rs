@@ -1,7 +1,8 @@
 //! The content of a conversation: transcript items and internal notes.
 //!
 //! An item never changes once it is added. Items have gapless sequence numbers, and notes are
-//! numbered separately. `decide` controls who may add them.
+//! numbered separately. Only a restore makes either numbering jump (see `era`). `decide` controls
+//! who may add them.
 
 use std::sync::Arc;
 

@@ -38,7 +38,8 @@ impl Event {
 /// An event in a group's feed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FeedEvent {
-    /// The position in the feed. Sequence numbers start at 1 and have no gaps.
+    /// The position in the feed. Sequence numbers start at 1, and have gaps only where an
+    /// [`Era`](crate::Era) begins.
     pub sequence: u64,
     /// When the event was appended according to the leader's clock, in Unix milliseconds.
     pub wall_ms: u64,

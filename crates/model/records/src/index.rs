@@ -79,12 +79,14 @@ impl Secondary {
         Self::new(Arc::new(record), Attribute::IndexKey(0))
     }
 
-    /// Returns a bound that sorts before every timer of `kind`, or before every expiry.
-    pub(crate) fn time_bound(kind: &str, attribute: Attribute) -> Self {
-        Self::new(
-            Arc::new(Record::new(Key::new(kind, ""), Vec::new())),
-            attribute,
-        )
+    /// Returns a bound that sorts before the timers of `kind`, or the expiries, from `wall_ms` on.
+    pub(crate) fn time_bound(kind: &str, attribute: Attribute, wall_ms: u64) -> Self {
+        let record = Record {
+            due_at_ms: wall_ms,
+            expires_at_ms: wall_ms,
+            ..Record::new(Key::new(kind, ""), Vec::new())
+        };
+        Self::new(Arc::new(record), attribute)
     }
 
     /// Returns true if this is a timer of `kind`.

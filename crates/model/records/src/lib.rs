@@ -5,6 +5,7 @@
 //!
 //! - [`Txn`] is the only way to write. It is all or nothing, and idempotent by its request ID.
 //! - [`Query`] describes every read.
+//! - [`Era`] keeps numbers from being issued again after a restore.
 //! - [`Records`] is the state. It is built from persistent trees, so a clone is a snapshot that takes
 //!   constant time.
 //!
@@ -23,6 +24,7 @@
 //! assert!(store.apply(&txn, Time::default()).is_err());
 //! ```
 
+mod era;
 mod feed;
 mod index;
 pub mod limits;
@@ -35,6 +37,7 @@ mod store;
 mod store_test;
 mod txn;
 
+pub use era::Era;
 pub use feed::{Event, FeedEvent, MESSAGE_EVENTS_KIND};
 pub use query::{Order, Query, QueryResult, Scan};
 pub use receipts::Receipt;

@@ -161,9 +161,18 @@ impl Records {
 
     /// Returns the records of a kind that have a timer, earliest first.
     pub fn timers<'a>(&'a self, kind: &'a str) -> impl Iterator<Item = &'a Arc<Record>> {
+        self.timers_from(kind, 0)
+    }
+
+    /// Returns the records of a kind whose timer is due at `wall_ms` or later, earliest first.
+    pub fn timers_from<'a>(
+        &'a self,
+        kind: &'a str,
+        wall_ms: u64,
+    ) -> impl Iterator<Item = &'a Arc<Record>> {
         let entries = self
             .secondary
-            .range(Secondary::time_bound(kind, Attribute::DueAt)..);
+            .range(Secondary::time_bound(kind, Attribute::DueAt, wall_ms)..);
         entries
             .take_while(move |entry| entry.is_timer_of(kind))
             .map(|entry| &entry.record)
@@ -173,7 +182,7 @@ impl Records {
     pub fn expired(&self, wall_ms: u64) -> impl Iterator<Item = &Arc<Record>> {
         let entries = self
             .secondary
-            .range(Secondary::time_bound("", Attribute::ExpiresAt)..);
+            .range(Secondary::time_bound("", Attribute::ExpiresAt, 0)..);
         entries
             .map(|entry| &entry.record)
             .take_while(move |record| record.expires_at_ms <= wall_ms)
@@ -185,6 +194,11 @@ impl Records {
             .events
             .range((Excluded(after), Unbounded))
             .map(|(_, event)| event)
+    }
+
+    /// Returns the number of retained events.
+    pub fn feed_len(&self) -> u64 {
+        self.feed.events.size() as u64
     }
 
     /// Returns the sequence numbers of the retained events. The range is empty if there are none.

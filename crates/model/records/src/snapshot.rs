@@ -3,6 +3,7 @@
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
+use crate::era::Era;
 use crate::feed::FeedEvent;
 use crate::limits::INDEX_KEYS_MAX;
 use crate::receipts::Receipt;
@@ -111,7 +112,7 @@ impl Records {
                 self.insert(record);
             }
             Part::Event(event) => {
-                let follows = |(last, _): (&u64, _)| last + 1 == event.sequence;
+                let follows = |(last, _): (&u64, _)| Era::follows(*last, event.sequence);
                 let is_next = self.feed.events.last().is_none_or(follows);
                 if !is_next || !(1..=self.feed.last).contains(&event.sequence) {
                     return Err("an event is out of sequence");

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use mutants::mutant;
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
+use crate::era::{ERA_KIND, Era};
 use crate::feed::{Event, Feed, MESSAGE_EVENTS_KIND};
 use crate::index::{ByKey, Secondary};
 use crate::limits::CHANGES_MAX;
@@ -44,6 +45,8 @@ pub struct Records {
     pub(crate) changes_after: u64,
     kinds: RedBlackTreeMapSync<String, Usage>,
     bytes: u64,
+    /// Derived from the record of the kind [`ERA_KIND`].
+    era: Era,
     /// The wrapping sum of the digests of all records.
     digest: u64,
 }
@@ -52,6 +55,32 @@ impl Records {
     /// Returns the revision, which increases with every transaction and every appended event.
     pub fn revision(&self) -> u64 {
         self.revision
+    }
+
+    /// Returns the era that began with the latest restore or recovery.
+    pub fn era(&self) -> Era {
+        self.era
+    }
+
+    /// Makes revisions and the feed continue above `era`, and appends the event `cluster.restored`.
+    ///
+    /// This is not a transaction. It is applied to a snapshot before the group has any replica.
+    pub fn begin_era(&mut self, era: Era, cluster_id: &str, wall_ms: u64) {
+        let key = Key::new(ERA_KIND, "current");
+        self.remove(&key);
+        self.insert(Arc::new(Record {
+            revision: era.number(),
+            ..Record::new(key, Vec::new())
+        }));
+        self.revision = self.revision.max(era.number());
+        self.feed.last = self.feed.last.max(era.number());
+        let restored = Event {
+            kind: "cluster.restored".to_owned(),
+            subject: cluster_id.to_owned(),
+            principal: "system".to_owned(),
+            data: Vec::new(),
+        };
+        self.append_event(restored, wall_ms);
     }
 
     /// Returns the amount of data in the store.
@@ -65,6 +94,11 @@ impl Records {
     /// Returns the amount of data of one kind.
     pub fn usage_of(&self, kind: &str) -> Usage {
         self.kinds.get(kind).copied().unwrap_or_default()
+    }
+
+    /// Returns the size of the event feed in bytes.
+    pub fn feed_bytes(&self) -> u64 {
+        self.feed.bytes
     }
 
     /// Returns a summary of the whole state in constant time, for comparing replicas.
@@ -200,6 +234,9 @@ impl Records {
             bytes: usage.bytes + bytes,
         };
         self.kinds.insert_mut(kind.to_owned(), usage);
+        if kind == ERA_KIND {
+            self.era = Era::from_revision(record.revision);
+        }
         self.bytes += bytes;
         self.digest = self.digest.wrapping_add(record.digest());
         for entry in Secondary::all(&record) {

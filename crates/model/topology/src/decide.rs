@@ -77,6 +77,11 @@ pub(super) fn decide(topology: &ControlState, command: &ControlCommand) -> Contr
         ControlCommand::RecordSiteRtts { site, rtt_ms } => {
             super::rtt::decide_record_rtts(topology, site, rtt_ms)
         }
+        ControlCommand::SetProfile(profile) => {
+            let is_other = *profile != cluster.profile;
+            let changed = is_other.then_some(ControlEvent::ProfileChanged(*profile));
+            Ok((ControlOutcome::Nothing, changed.into_iter().collect()))
+        }
         ControlCommand::FinalizeUpgrade(version) => {
             let is_newer = *version > topology.cluster_version;
             let finalized = is_newer.then_some(ControlEvent::UpgradeFinalized(*version));
@@ -430,7 +435,7 @@ fn decide_apply_routing_config(
         let fault = fault.to_string();
         return Err(ControlRefusal::ConfigViolatesResidency { fault });
     }
-    let version = RoutingConfigVersion(current.0.saturating_add(1));
+    let version = RoutingConfigVersion(topology.era.next(current.0));
     let stored = StoredRoutingConfig {
         version,
         wall_ms: topology.wall_ms,

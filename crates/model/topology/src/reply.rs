@@ -80,6 +80,8 @@ pub enum ControlEvent {
     },
     /// The cluster may use this state machine version from now on.
     UpgradeFinalized(types::ids::MachineVersion),
+    /// The timing profile was changed.
+    ProfileChanged(TimingProfile),
     /// A node joined the cluster.
     NodeJoined {
         /// The ID of the node.

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use records::{Records, Time, Txn};
+use records::{Era, Records, Time, Txn};
 
 use super::abandon::AbandonedCell;
 use super::buckets::BucketMap;
@@ -205,6 +205,8 @@ pub struct ControlState {
     /// The newest state machine version that the cluster may use. It starts as the version of the
     /// first node, and rises only when an operator finalizes an upgrade.
     pub cluster_version: MachineVersion,
+    /// The era of the record store, above which the versions of the routing configuration continue.
+    pub era: Era,
     /// The ID to assign to the next node.
     pub next_node: NodeId,
     /// The ID to assign to the next cell.
@@ -289,6 +291,7 @@ impl Default for ControlState {
             wall_ms: 0,
             cluster: None,
             cluster_version: FIRST_VERSION,
+            era: Era::default(),
             next_node: FIRST_NODE,
             next_cell: FIRST_CELL,
             sites: BTreeMap::new(),
@@ -330,7 +333,8 @@ impl ControlStateMachine {
 
     /// Replaces the record store with that of a snapshot.
     #[must_use]
-    pub fn with_records(self, records: Records) -> Self {
+    pub fn with_records(mut self, records: Records) -> Self {
+        self.state.era = records.era();
         Self { records, ..self }
     }
 
@@ -404,6 +408,18 @@ impl ControlStateMachine {
         }
     }
 
+    /// Makes the IDs of nodes and cells, the versions and the records continue above `era`.
+    ///
+    /// This is not a command. It is applied to a snapshot before the group has any replica.
+    pub fn begin_era(&mut self, era: Era, cluster_id: &str, wall_ms: u64) {
+        let state = &mut self.state;
+        state.era = era;
+        state.next_node = NodeId(era.next(state.next_node.0));
+        state.next_cell = CellId(era.next_u32(state.next_cell.0));
+        state.layouts.last_version = state.layouts.last_version.max(era.number());
+        self.records.begin_era(era, cluster_id, wall_ms);
+    }
+
     /// Turns the state from a backup into that of a new cluster, whose only member is a new node at
     /// a known site. Cells that are not in `restored_cells` are abandoned. Returns the node's ID.
     ///
@@ -463,6 +479,7 @@ impl ControlStateMachine {
             }
             ControlEvent::NodeJoined { id, node, site } => self.join_node(*id, node, site),
             ControlEvent::UpgradeFinalized(version) => control.cluster_version = *version,
+            ControlEvent::ProfileChanged(profile) => self.set_profile(*profile),
             ControlEvent::NodeUpdated(moved) => self.update_node(moved),
             ControlEvent::NodeDecommissioning {
                 node,
@@ -512,6 +529,12 @@ impl ControlStateMachine {
                 let requests = control.requests.entry(*scope).or_default();
                 requests.insert(record.clone());
             }
+        }
+    }
+
+    fn set_profile(&mut self, profile: TimingProfile) {
+        if let Some(cluster) = &mut self.state.cluster {
+            cluster.profile = profile;
         }
     }
 

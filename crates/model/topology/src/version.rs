@@ -8,7 +8,7 @@
 use super::command::ControlCommand;
 use super::state::{ControlState, NodeRecord};
 use types::ids::{MachineVersion, NodeId, NodeName};
-use types::version::{FINALIZING_VERSION, FIRST_VERSION, NO_VERSION};
+use types::version::{FINALIZING_VERSION, FIRST_VERSION, NO_VERSION, PROFILE_CHANGE_VERSION};
 
 /// A node does not support a command. The command must not be proposed until the node is upgraded,
 /// because the node's replica would halt at that entry.
@@ -26,6 +26,7 @@ impl ControlCommand {
             // A node reports its upgrade with this command.
             Self::NodeAddress(_) => NO_VERSION,
             Self::FinalizeUpgrade(version) => (*version).max(FINALIZING_VERSION),
+            Self::SetProfile(_) => PROFILE_CHANGE_VERSION,
             Self::Txn(_) => FIRST_VERSION,
             Self::WithTxn(command, _) => command.min_version().max(FIRST_VERSION),
             Self::Bootstrap(_)

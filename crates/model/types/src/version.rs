@@ -19,6 +19,8 @@ pub const BOTS_VERSION: MachineVersion = MachineVersion(2);
 pub const WORKFORCE_VERSION: MachineVersion = MachineVersion(2);
 /// The version from which one log entry can carry many messages.
 pub const BATCHING_VERSION: MachineVersion = MachineVersion(3);
+/// The version from which the timing profile can be changed.
+pub const PROFILE_CHANGE_VERSION: MachineVersion = MachineVersion(3);
 /// The newest version that this binary supports.
 pub const NEWEST_VERSION: MachineVersion = BATCHING_VERSION;
 

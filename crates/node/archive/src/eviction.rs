@@ -115,8 +115,11 @@ impl EvictionPoller {
         let reports = self.poll_voters(&candidate).await;
         self.rounds = self.rounds.saturating_add(1);
         let day = quorum_day(&reports)?;
-        let keep_from_day =
-            day.saturating_sub(self.archive.shared.node_archive.options.archive_days);
+        let node_archive = &self.archive.shared.node_archive;
+        let keep_from_day = match node_archive.env.clock.may_delete() {
+            true => day.saturating_sub(node_archive.options.archive_days),
+            false => 0,
+        };
         let record = self.archive.archive_record();
         if record.upto != candidate.after {
             return None;

@@ -23,19 +23,19 @@ const NODE_KEY_FILE: &str = "node.key";
 /// The file that holds the members' public keys, which a node needs before it has the control state.
 const PINS_FILE: &str = "members";
 
-/// Issues a certificate for the API port from the cluster's CA, valid for `days`. Returns the chain
-/// and the private key as PEM.
+/// Issues a certificate for the API port from the cluster's CA, valid for `days` from `from_ms`.
+/// Returns the chain and the private key as PEM.
 ///
 /// # Errors
 /// Fails if the CA in the data directory `dir` cannot be read, or if a host name is not ASCII.
-pub async fn api_certificate(
+pub(crate) async fn api_certificate(
     env: &Env,
     dir: &Path,
     hosts: &[String],
-    days: u32,
+    (from_ms, days): (u64, u32),
 ) -> io::Result<(String, String)> {
     let (_, authority) = load_authority(env, dir).await?;
-    authority.issue_server(hosts, env.clock.now_ms(), days)
+    authority.issue_server(hosts, from_ms, days)
 }
 
 /// Generates a CA that has `name` in its certificate.

@@ -27,6 +27,9 @@ pub enum NodeError {
     /// The node configuration is invalid.
     #[error("invalid node configuration: {}", list(.0))]
     Config(Vec<ConfigProblem>),
+    /// The operator's certificate or key for the API port cannot be read or used.
+    #[error("cannot use tls.cert_file and tls.key_file: {0}")]
+    Certificate(#[source] io::Error),
     /// The process may not open enough files to run a node.
     #[error(
         "the open file limit is {limit}, but a node needs at least {needed}; raise it with \
@@ -201,6 +204,54 @@ pub enum NodeError {
 }
 
 impl NodeError {
+    /// Returns the stable reason code, which the command line prints for scripts.
+    pub fn reason(&self) -> &str {
+        use cells::group_markers::ReplicaStartError;
+        use storage::{DataDirError, SnapshotError, WalOpenError};
+
+        match self {
+            Self::ReleaseTooOld { .. }
+            | Self::Log(WalOpenError::NewerFormat { .. })
+            | Self::Snapshots(SnapshotError::NewerFormat { .. }) => "RELEASE_TOO_OLD",
+            Self::Config(_) => "CONFIG_INVALID",
+            Self::Certificate(_) => "CERTIFICATE_INVALID",
+            Self::OpenFileLimit { .. } => "OPEN_FILE_LIMIT",
+            Self::DataDir(DataDirError::InUse { .. }) => "DATA_IN_USE",
+            Self::DataDir(DataDirError::NotWritable { .. }) => "FILE_UNWRITABLE",
+            Self::DataDir(DataDirError::Io { .. }) => "DATA_UNUSABLE",
+            Self::AlreadyInitialized { .. } => "DATA_EXISTS",
+            Self::NoCluster { .. } => "NOT_INITIALIZED",
+            Self::IdentityMismatch { .. }
+            | Self::DataDir(
+                DataDirError::IdentityMismatch { .. } | DataDirError::SettingChanged { .. },
+            ) => "IDENTITY_MISMATCH",
+            Self::RoutingConfig(_) => "PLAN_INVALID",
+            Self::Listen { .. } => "ADDRESS_UNAVAILABLE",
+            Self::ClusterMismatch { .. } => "WRONG_CLUSTER",
+            Self::JoinRefused { reason, .. } => reason,
+            Self::JoinToken(_) => "JOIN_TOKEN_INVALID",
+            Self::WrongSeeds(_) => "WRONG_PORT",
+            Self::JoinTimedOut { .. } => "UNREACHABLE",
+            Self::RolledBack { .. } => "ROLLED_BACK",
+            Self::Diverged { .. } => "DIVERGED",
+            Self::DuplicateProcess { .. } => "NODE_DUPLICATED",
+            Self::RepeatedCorruption { .. }
+            | Self::DataDir(DataDirError::IdentityLost { .. })
+            | Self::Log(WalOpenError::Damaged { .. })
+            | Self::Snapshots(SnapshotError::Damaged { .. })
+            | Self::Replica(ReplicaStartError::LogLost { .. }) => "DATA_DAMAGED",
+            Self::Disk(error) => match error.kind() {
+                io::ErrorKind::AddrInUse | io::ErrorKind::AddrNotAvailable => "ADDRESS_UNAVAILABLE",
+                io::ErrorKind::StorageFull => "DISK_FULL",
+                _ => "IO_FAILED",
+            },
+            Self::Log(_) | Self::Snapshots(_) => "IO_FAILED",
+            Self::Replica(_) | Self::Group(_) | Self::Members(_) | Self::Routes(_) => {
+                "START_FAILED"
+            }
+        }
+    }
+
     /// Returns the error for a conflict of the node named `node`, whose data directory is `dir`.
     pub fn from_conflict(conflict: IdentityConflict, node: &str, dir: &str) -> Self {
         let (node, dir) = (node.to_owned(), dir.to_owned());

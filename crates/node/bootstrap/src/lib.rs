@@ -11,9 +11,11 @@
 //! configuration even if it restarts partway through; `control_plane::reconcile` proposes the
 //! commands.
 
+pub mod api_tls;
 pub mod certificates;
 pub mod cluster_key;
 pub mod data_format;
+mod era;
 mod error;
 pub mod join;
 mod node_keys;
@@ -135,17 +137,11 @@ async fn init_with_keys(
     Ok(identity)
 }
 
-/// Checks that the configured site, node name and timing profile match the identity stored in the
-/// data directory.
+/// Checks that the configured site and node name match the identity stored in the data directory.
 pub fn check_identity(config: &Config, identity: &NodeIdentity) -> Result<(), NodeError> {
     let each = [
         ("site.name", &config.site.name, &identity.site),
         ("node.name", &config.node.name, &identity.node_name),
-        (
-            "cluster.profile",
-            &config.cluster.profile,
-            &identity.profile,
-        ),
     ];
     for (key, configured, stored) in each {
         let is_replacement = key == "node.name" && replace::is_replacement_name(configured, stored);

@@ -27,7 +27,9 @@ use crate::cluster_key;
 use crate::token::{self, JoinTokens};
 
 /// The interval at which a running node reissues its certificate.
-const RENEWAL_INTERVAL: Duration = Duration::from_secs(3_600);
+const RENEWAL_INTERVAL_MS: u64 = 3_600_000;
+/// How often the wall clock is read, so that a certificate is also renewed after the clock steps.
+const RENEWAL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The keys of a running node.
 pub struct NodeKeys {
@@ -171,8 +173,14 @@ impl NodeKeys {
     }
 
     async fn renew(&self, member: &MemberTls) {
+        let mut issued_ms = self.env.clock.now_ms();
         loop {
-            tokio::time::sleep(RENEWAL_INTERVAL).await;
+            tokio::time::sleep(RENEWAL_CHECK_INTERVAL).await;
+            let now_ms = self.env.clock.now_ms();
+            if now_ms.abs_diff(issued_ms) < RENEWAL_INTERVAL_MS {
+                continue;
+            }
+            issued_ms = now_ms;
             if let Err(error) = member.renew(self.certificate_days) {
                 tracing::error!(%error, "failed to renew this node's certificate");
             }

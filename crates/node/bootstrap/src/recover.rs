@@ -5,22 +5,26 @@
 //! recovery can be run again from the start. The cluster gets a new ID and CA, so nodes of the old
 //! cluster are refused if they return. Cells without a replica on this node are abandoned and listed by
 //! name. The operator must confirm that the other nodes are really gone.
+//!
+//! The other nodes may have issued numbers that this one never saw, so the cluster also begins an
+//! [`era`](crate::era).
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use cells::members::member;
 use config::Config;
 use control_state::{CONTROL_GROUP, CONTROL_NAME};
 use platform::Env;
 use raft::{Member, force_new_cluster};
-use storage::{DataDir, DataDirError, GroupId, Wal, WalOpenError};
+use storage::{DataDir, DataDirError, GroupId, SnapshotStore, Wal, WalOpenError};
 use topology::command::{ClusterId, ForceNewCluster};
 use topology::state::CellRecord;
 use topology::{ControlCommand, ControlEntry, ControlState};
 use types::ids::{CellId, NodeId};
 use verify::{DirectoryReport, VerifyError, VerifyReport, verify_directory};
 
+use crate::era::{self, EraWriter};
 use crate::{certificates, cluster_key, wal_options};
 
 /// A summary of one replica on the surviving node.
@@ -128,10 +132,59 @@ pub async fn recover(config: &Config, env: &Env) -> Result<Recovered, RecoverErr
     let (wal, _) = Wal::open(env, &data.log_dir(), wal_options(config)).await?;
     let done = rewrite_groups(&verified, (&mut data, &wal), env).await;
     wal.close().await;
-    Ok(Recovered {
+    let recovered = Recovered {
         cluster_id: done?,
         plan: verified.to_plan(),
-    })
+    };
+    drop((report, data));
+    begin_era(config, env, &dir).await?;
+    Ok(recovered)
+}
+
+/// Replays the logs, which now count as committed to their ends, and replaces them with snapshots.
+async fn begin_era(config: &Config, env: &Env, dir: &Path) -> Result<(), RecoverError> {
+    let report = verify_directory(env.disk.clone(), dir).await?;
+    let data = DataDir::open(env, dir).await?;
+    let verified = VerifiedDirectory::new(&report, &data)?;
+    if verified
+        .surviving_groups()
+        .any(|group| group.uncommitted > 0)
+    {
+        let message = "the last entries were not committed; run the recovery again";
+        return Err(std::io::Error::other(message).into());
+    }
+    let cells = Vec::from_iter(verified.surviving_cells());
+    let times = report.groups.iter().map(|group| group.last_wall_ms);
+    let data_wall_ms = times.max().unwrap_or_default();
+    let identity = data.identity().cloned().ok_or(RecoverError::NoCluster)?;
+    let mut control = report.control.ok_or(RecoverError::NoCluster)?;
+    let era = era::choose(env, &control, data_wall_ms);
+    let wall_ms = env.clock.now_ms();
+    control.begin_era(era, &identity.cluster_id, wall_ms);
+    let snapshots = SnapshotStore::open(env, &data.snapshot_dir()).await;
+    let writer = EraWriter {
+        era,
+        wall_ms,
+        identity,
+        cells,
+        snapshots: snapshots.map_err(std::io::Error::other)?,
+        wal: Wal::open(env, &data.log_dir(), wal_options(config))
+            .await?
+            .0,
+    };
+    let write = async {
+        // The control group is first, because a repeated recovery chooses its era above this one.
+        writer.write_control(&control).await?;
+        for cell in report.cells {
+            if writer.cells.contains(&cell.state().meta().cell) {
+                writer.write_cell(cell).await?;
+            }
+        }
+        Ok(())
+    };
+    let written = write.await;
+    writer.wal.close().await;
+    written
 }
 
 /// Writes the new identity and the log entries that make this node the only member. Returns the new

@@ -112,6 +112,8 @@ pub async fn rejoin_with_new_id(
     check_first_corruption(env, &dir, &aside, &damage).await?;
     let mut join_attempt = config.clone();
     join_attempt.node.name = replacement_name(config, &former);
+    // The cluster's profile may have been changed since this node first joined.
+    join_attempt.cluster.profile.clear();
     join_attempt.cluster.join.extend(peers(env, &dir).await?);
     if join_attempt.cluster.join.is_empty() {
         return Err(damage);

@@ -1,6 +1,7 @@
 //! Builds the data directory of a new single-node cluster from the states in a backup.
 //!
 //! The cluster gets a new ID, CA and cluster key, so the old cluster's nodes and tokens are refused.
+//! It also begins an [`era`](crate::era), so it issues no number that the old cluster has issued.
 //! The identity is written last, so a directory whose restore was interrupted never starts. The
 //! cells' states are from slightly different moments, and reconcile their shared work like those of
 //! a recovered cluster. The `backup` crate reads and verifies the backup.
@@ -12,12 +13,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cells::group_markers;
-use codec::snapshot::{ControlChunks, decode_control};
+use codec::snapshot::{decode_cell, decode_control};
 use config::Config;
 use control_state::CONTROL_GROUP;
 use keyring::Keyring;
 use platform::Env;
-use raft::Member;
 use storage::archive::{ArchiveOptions, SealPosition};
 use storage::{DataDir, GroupId, NodeIdentity, SnapshotStore, Wal};
 use topology::command::{ClusterId, NodeAddresses, NodeCredential};
@@ -26,6 +26,7 @@ use topology::{ControlCommand, ControlEntry, ControlStateMachine};
 use types::ids::{CellId, NodeName, SiteId};
 use types::version::NEWEST_VERSION;
 
+use crate::era::{self, EraWriter};
 use crate::{certificates, cluster_key, wal_options};
 
 /// The entries of a data directory that show that a node or a restore has used it.
@@ -42,8 +43,6 @@ const NODE_DATA: [&str; 6] = [
 pub struct GroupState {
     /// The index of the last entry that the state contains.
     pub index: u64,
-    /// The snapshot's metadata.
-    pub meta: Bytes,
     /// The snapshot's chunks.
     pub chunks: Vec<Bytes>,
 }
@@ -70,7 +69,6 @@ pub async fn check_empty(config: &Config, env: &Env) -> io::Result<()> {
 /// A restore that has been checked against the backup's control state, and has written nothing.
 pub struct RestorePlan {
     control: ControlStateMachine,
-    control_meta: Bytes,
     site: SiteId,
     cells: BTreeSet<CellId>,
 }
@@ -116,7 +114,6 @@ impl RestorePlan {
         Ok(Self {
             site: site.clone(),
             control: machine,
-            control_meta: control.meta,
             cells,
         })
     }
@@ -133,15 +130,15 @@ impl RestorePlan {
         others.map(|(_, cell)| cell.name.clone()).collect()
     }
 
-    /// Writes the keys and the control group. `keyring` is the backup's cluster key, and `txn` is
-    /// applied to the control group's records.
+    /// Writes the keys and the control group. `keyring` is the backup's cluster key,
+    /// `backup_wall_ms` is when it was made, and `txn` is applied to the control group's records.
     ///
     /// # Errors
     /// Fails if the directory is in use, holds a node's data or cannot be written.
     pub async fn begin(
         mut self,
         (config, env): (&Config, &Env),
-        keyring: &Keyring,
+        (keyring, backup_wall_ms): (&Keyring, u64),
         txn: records::Txn,
     ) -> io::Result<Restore> {
         let dir = Path::new(&config.node.data_dir);
@@ -150,14 +147,19 @@ impl RestorePlan {
         // The old keys remain to decrypt the stored secrets. All signing keys derive from the new one.
         keyring.rotate(&env.random);
         cluster_key::save(env, dir, keyring).await?;
+        node_admin::clock::save_stop_time(env, dir, backup_wall_ms).await?;
         let public_key = certificates::ensure_node_key(env, dir).await?.public();
         let (cluster_id, node) = (env.random.uuid(), self.node(config, env, public_key)?);
         let cluster = ClusterId::new(&cluster_id).map_err(io::Error::other)?;
+        let era = era::choose(env, &self.control, backup_wall_ms);
+        let wall_ms = env.clock.now_ms();
+        let cells = Vec::from_iter(self.cells.iter().copied());
+        self.control.begin_era(era, &cluster_id, wall_ms);
         let node_id = self.control.restore_to(cluster, node, self.cells).0;
         let state = self.control.state().clone();
         let entry = ControlEntry {
             at: state.now,
-            wall_ms: env.clock.now_ms(),
+            wall_ms,
             command: ControlCommand::Txn(Arc::new(txn)),
         };
         let applied = self.control.apply(state.applied, &entry).reply;
@@ -169,11 +171,12 @@ impl RestorePlan {
         certificates::found_cluster(env, dir, (&authority, keyring), ids).await?;
         let snapshots = SnapshotStore::open(env, &data.snapshot_dir()).await;
         let wal = Wal::open(env, &data.log_dir(), wal_options(config)).await;
-        let restore = Restore {
-            env: env.clone(),
+        let writer = EraWriter {
+            era,
+            wall_ms,
+            cells,
             snapshots: snapshots.map_err(io::Error::other)?,
             wal: wal.map_err(io::Error::other)?.0,
-            data,
             identity: NodeIdentity {
                 cluster_id,
                 node_id,
@@ -185,13 +188,15 @@ impl RestorePlan {
                     .map(|it| it.profile.to_string())
                     .unwrap_or_default(),
             },
-            indexes: Vec::new(),
         };
-        let chunks = ControlChunks::new(&self.control).map(Bytes::from).collect();
-        restore
-            .import(CONTROL_GROUP, self.control_meta, chunks)
-            .await?;
-        Ok(restore)
+        writer.write_control(&self.control).await?;
+        group_markers::write_marker(env, dir, GroupId(CONTROL_GROUP)).await?;
+        Ok(Restore {
+            env: env.clone(),
+            data,
+            writer,
+            indexes: Vec::new(),
+        })
     }
 
     /// Returns the new node's record. The node corrects its addresses when it starts.
@@ -224,9 +229,7 @@ impl RestorePlan {
 pub struct Restore {
     env: Env,
     data: DataDir,
-    wal: Wal,
-    snapshots: SnapshotStore,
-    identity: NodeIdentity,
+    writer: EraWriter,
     /// The last log index of each restored cell.
     indexes: Vec<(u32, u64)>,
 }
@@ -238,18 +241,10 @@ impl Restore {
     /// Fails if a file cannot be written.
     pub async fn add_cell(&mut self, cell: u32, state: GroupState) -> io::Result<()> {
         self.indexes.push((cell, state.index));
-        self.import(cell, state.meta, state.chunks).await
-    }
-
-    async fn import(&self, group: u32, meta: Bytes, chunks: Vec<Bytes>) -> io::Result<()> {
-        let log = self.wal.group(GroupId(group));
-        raft::import_state((&self.snapshots, &log), meta, chunks).await?;
-        let member = Member {
-            name: self.identity.node_name.clone(),
-            site: self.identity.site.clone(),
-        };
-        raft::force_new_cluster(&log, (self.identity.node_id, member), Vec::new()).await?;
-        group_markers::write_marker(&self.env, self.data.path(), GroupId(group)).await
+        let decoded = decode_cell(&state.chunks).map_err(io::Error::other)?;
+        drop(state);
+        self.writer.write_cell(decoded).await?;
+        group_markers::write_marker(&self.env, self.data.path(), GroupId(cell)).await
     }
 
     /// Makes the directory ready to serve, and returns the node's identity.
@@ -257,9 +252,9 @@ impl Restore {
     /// # Errors
     /// Fails if the archive cannot be opened, or if a file cannot be written.
     pub async fn finish(mut self, options: ArchiveOptions) -> io::Result<NodeIdentity> {
-        self.wal.close().await;
+        self.writer.wal.close().await;
         let archive = archive::open(&self.env, self.data.path(), options).await?;
-        // The files were copied after the state. The new log reuses the indexes that follow it.
+        // The files were copied after the state. They can have conversations that it lacks.
         for (cell, index) in self.indexes {
             let from = SealPosition {
                 sealed: index + 1,
@@ -269,7 +264,8 @@ impl Restore {
             discarded.await.map_err(io::Error::other)?;
         }
         archive.close().await;
-        let claimed = self.data.claim(self.identity.clone()).await;
-        claimed.map(|()| self.identity).map_err(io::Error::other)
+        let identity = self.writer.identity;
+        let claimed = self.data.claim(identity.clone()).await;
+        claimed.map(|()| identity).map_err(io::Error::other)
     }
 }

@@ -53,10 +53,7 @@ pub(super) fn declare(handlers: &mut Handlers<LeaderHandler>) {
             let target = Target::conversation(&request.conversation_id)?;
             validate::rate(request).map(|()| target)
         },
-        |leader, request, call| {
-            let command = convert::rate(request.clone());
-            Box::pin(leader.commit_as_customer(call, &request.conversation_id, command))
-        },
+        |leader, request, call| Box::pin(leader.rate(request, call)),
     );
     handlers.routed::<KeepWaitingRequest>(
         |request| {
@@ -190,6 +187,24 @@ impl LeaderHandler {
         self.authorize_customer(call.principal.as_deref(), conversation_id)
             .await?;
         self.commit(command?).await.map(|()| T::default())
+    }
+
+    async fn rate(
+        &self,
+        request: &RateRequest,
+        call: &ForwardCall,
+    ) -> Result<RateResponse, Refusal> {
+        let command = convert::rate(request.clone());
+        let rated = self.commit_as_customer(call, &request.conversation_id, command);
+        rated.await.map_err(|mut refused| {
+            if refused.reason() == ErrorReason::ConversationClosed {
+                refused.message.push_str(
+                    ", and Rate works only for about ten minutes after that; answer its survey with \
+                     SurveyService/AnswerSurvey, or with `antiphon survey answer`",
+                );
+            }
+            refused
+        })
     }
 
     async fn open_conversation(

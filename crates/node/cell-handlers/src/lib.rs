@@ -43,7 +43,6 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use actors::CellHandle;
-use platform::WallClock;
 use platform::trace::{ActiveSpan, SpanKind, TraceContext};
 use ports::{CallResult, IntakeHook, LeaderClient, OpenedStream};
 use proto_api::v1::{Refusal, agent_session_request, stream_conversation_request};
@@ -104,8 +103,6 @@ pub struct LeaderHandler {
     hook: Option<Arc<dyn IntakeHook>>,
     audit: Option<AuditLogSlot>,
     control_records: Option<bots::ControlRecords>,
-    /// The clock used to evaluate opening hours.
-    calendar: Arc<dyn WallClock>,
     /// The transaction of the call that is being handled.
     attachment: Attachment,
 }
@@ -116,7 +113,6 @@ impl LeaderHandler {
     pub fn new(cell: CellId, handle: CellHandle) -> Self {
         Self {
             cell,
-            calendar: handle.env().clock.clone(),
             handle,
             peers: None,
             audit: None,
@@ -157,12 +153,6 @@ impl LeaderHandler {
             staffing_cache: Arc::default(),
         });
         Self { peers, ..self }
-    }
-
-    /// Sets the clock used for opening hours, in place of the node's own.
-    #[must_use]
-    pub fn with_calendar(self, calendar: Arc<dyn WallClock>) -> Self {
-        Self { calendar, ..self }
     }
 
     /// Sets the routing hook, an external service that routes new conversations.

@@ -29,7 +29,7 @@ impl LeaderHandler {
         let hours = self
             .hours
             .get(state, |config| Arc::new(parse_all_hours(config)))?;
-        Some(hours.get(name)?.at(self.calendar.now_ms()))
+        Some(hours.get(name)?.at(self.handle.env().clock.now_ms()))
     }
 
     /// Returns the queue and its next opening time if a new conversation's queue is closed.

@@ -361,8 +361,8 @@ impl AgentSessionView {
             self.partly_sent.insert(conversation.id);
         }
         let progress = SentProgress {
-            items: items.len() as u64,
-            notes: notes.len() as u64,
+            items: items.last().map_or(0, |item| item.sequence),
+            notes: notes.last().map_or(0, |note| note.number),
             since: state.now(),
             speakers,
         };

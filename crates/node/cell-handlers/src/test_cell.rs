@@ -82,6 +82,10 @@ impl Group<Reply> for SingleReplicaGroup {
         None
     }
 
+    fn leader_lease(&self) -> std::time::Duration {
+        std::time::Duration::from_millis(300)
+    }
+
     fn status(&self) -> GroupStatus {
         GroupStatus {
             quorum_ok: true,
@@ -224,7 +228,6 @@ impl TestCell {
             view: view.clone(),
             routing_config: config_sender.subscribe(),
             faults: Arc::new(NoFaults),
-            interrupted_after_ms: 300,
             archives: actors::Archives::none(),
             stop: stop.token().clone(),
         });

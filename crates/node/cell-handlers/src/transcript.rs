@@ -65,7 +65,7 @@ impl LeaderHandler {
                 })
             })
             .collect();
-        let last_note = found.remarks.len() as u64;
+        let last_note = found.last_note();
         Ok(SupervisorServiceGetTranscriptResponse {
             conversation: Some(self.summary(&found)),
             items,

@@ -10,7 +10,6 @@
 //! of a running cell if its log for that cell is empty (see [`group_markers`]). The `topology` crate
 //! decides which cells exist.
 
-pub mod calendar;
 pub mod group_markers;
 pub mod group_view;
 pub mod intake_hook;
@@ -45,7 +44,6 @@ use topology::placement::{bootstrap_member, should_host_replica};
 use topology::state::{CellRecord, NodeRecord};
 use types::ids::{CellId, NodeId, RoutingConfigVersion};
 
-use crate::calendar::CalendarClock;
 use crate::group_markers::{GroupStartContext, ReplicaStartError};
 use crate::group_view::{add_halt, add_skipped_entries, group_view};
 use crate::intake_hook::IntakeHookClient;
@@ -96,8 +94,6 @@ pub struct CellHostDeps {
     pub control_sync: shard_map::ControlSync,
     /// The active routing configuration.
     pub routing_config: RoutingConfigWatch,
-    /// Time without a quorum after which streams are ended, in milliseconds.
-    pub interrupted_after_ms: u64,
     /// The resource limits for each cell's Raft group.
     pub options: GroupOptions,
     /// The node-wide archive, in which each cell stores its closed conversations.
@@ -107,8 +103,6 @@ pub struct CellHostDeps {
     pub hook: Option<Arc<IntakeHookClient>>,
     /// The audit log, in which leaders record staff reads.
     pub audit: cell_handlers::AuditLogSlot,
-    /// The clock used for business hours and shifts.
-    pub calendar: CalendarClock,
     /// Canceled when the node shuts down.
     pub stop: CancellationToken,
 }
@@ -415,7 +409,6 @@ impl CellHost {
         cell_handlers::LeaderHandler::new(id, cell)
             .with_control_records(Arc::new(move || control.records()))
             .with_peers(shard_map, Arc::new(deps.forwarder.clone()))
-            .with_calendar(Arc::new(deps.calendar.clone()))
             .with_routing_hook(hook)
             .with_audit_log(deps.audit.clone())
     }
@@ -441,7 +434,6 @@ impl CellHost {
             view: view.clone(),
             routing_config: deps.routing_config.clone(),
             faults: Arc::new(OutageDetector::new(&deps.connected_edges, &deps.control)),
-            interrupted_after_ms: deps.interrupted_after_ms,
             archives: archive.for_cell(),
             stop,
         };
@@ -463,7 +455,6 @@ impl CellHost {
             env: deps.env.clone(),
             handle,
             leader_client: Arc::new(deps.forwarder.clone()),
-            calendar: Arc::new(deps.calendar.clone()),
             directory: Arc::new(ControlPeerCells::new(
                 deps.control.clone(),
                 deps.control_sync.clone(),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use control_state::ControlMachine;
-use raft::{GroupHandle, Profile};
+use raft::GroupHandle;
 use types::ids::CellId;
 
 use crate::CellHost;
@@ -17,41 +17,35 @@ const QUORUM_TIMEOUT_ELECTIONS: u32 = 3;
 /// silent member as reachable.
 const MIN_QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns how long a group may be out of contact with its quorum before it counts as unavailable.
-fn quorum_timeout_for(profile: Profile) -> Duration {
-    MIN_QUORUM_TIMEOUT.max(profile.election_max() * QUORUM_TIMEOUT_ELECTIONS)
-}
-
 /// Checks whether this node can reach a quorum of the control group or of any cell. A node that can
 /// reach none is isolated.
 pub struct QuorumProbe {
     control: GroupHandle<ControlMachine>,
     cells: CellHost,
-    /// How long a group may be out of contact with its quorum before it counts as unavailable.
-    pub quorum_timeout: Duration,
 }
 
 impl QuorumProbe {
-    /// Creates a probe whose timeout is derived from the election timing of `profile`.
-    pub fn new(control: GroupHandle<ControlMachine>, cells: CellHost, profile: Profile) -> Self {
-        let quorum_timeout = quorum_timeout_for(profile);
-        Self {
-            control,
-            cells,
-            quorum_timeout,
-        }
+    /// Creates a probe of the control group and of the cells on this node.
+    pub fn new(control: GroupHandle<ControlMachine>, cells: CellHost) -> Self {
+        Self { control, cells }
+    }
+
+    /// Returns how long a group may be out of contact with its quorum before it counts as
+    /// unavailable.
+    pub fn quorum_timeout(&self) -> Duration {
+        MIN_QUORUM_TIMEOUT.max(self.control.profile().election_max() * QUORUM_TIMEOUT_ELECTIONS)
     }
 
     /// Returns true unless this node is isolated.
     pub fn reaches_any_quorum(&self) -> bool {
         let voting = || self.cells.voting_replicas().into_iter();
-        self.control.has_quorum_contact(self.quorum_timeout)
-            || voting().any(|cell| cell.group.has_quorum_contact(self.quorum_timeout))
+        self.control.has_quorum_contact(self.quorum_timeout())
+            || voting().any(|cell| cell.group.has_quorum_contact(self.quorum_timeout()))
             || self.cells.reaches_remote_cell()
     }
 
     /// Returns true if this node can reach a quorum of the given cell.
     pub fn reaches_cell_quorum(&self, cell: CellId) -> bool {
-        self.cells.reaches_quorum(cell, self.quorum_timeout)
+        self.cells.reaches_quorum(cell, self.quorum_timeout())
     }
 }

@@ -23,6 +23,12 @@ pub(super) fn invalid_field<'a>(field: &'a str) -> impl Fn(IdError) -> Refusal +
     move |error| field_invalid(field, error)
 }
 
+/// Parses the name of a timing profile.
+pub(super) fn profile(name: &str) -> Result<TimingProfile, Refusal> {
+    let unknown = || field_invalid("profile", "must be one of dedicated, lan, regional, global");
+    TimingProfile::from_name(name).ok_or_else(unknown)
+}
+
 /// Converts a join request to a command, checking its cluster ID and defaulting its timing profile
 /// to the cluster's.
 pub(super) fn join(request: &JoinRequest, cluster: &ClusterRecord) -> Result<Join, Refusal> {
@@ -34,8 +40,7 @@ pub(super) fn join(request: &JoinRequest, cluster: &ClusterRecord) -> Result<Joi
     }
     let profile = match request.profile.as_str() {
         "" => cluster.profile,
-        name => TimingProfile::from_name(name)
-            .ok_or_else(|| field_invalid("profile", "must be one of lan, regional, global"))?,
+        name => profile(name)?,
     };
     let public_key = request.public_key[..].try_into();
     Ok(Join {

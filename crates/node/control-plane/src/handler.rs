@@ -71,8 +71,12 @@ pub static HANDLERS: LazyLock<Handlers<ControlHandler>> = LazyLock::new(|| {
     ])
 });
 
-/// Declares the methods for the routing configuration and the voter layout.
+/// Declares the methods for the timing profile, the routing configuration and the voter layout.
 fn declare_configuration(handlers: &mut Handlers<ControlHandler>) {
+    handlers.routed::<SetTimingProfileRequest>(
+        |request| validate::request_id(&request.request_id).map(|_| Target::Control),
+        |control, request, _| Box::pin(control.set_timing_profile(request)),
+    );
     handlers.routed::<GetRoutingConfigRequest>(
         |_| Ok(Target::Control),
         |control, request, _| Box::pin(control.get_routing_config(request)),
@@ -261,6 +265,17 @@ impl ControlHandler {
                 .collect(),
             next_node_id: state.next_node.0,
             ..JoinResponse::default()
+        })
+    }
+
+    async fn set_timing_profile(
+        &self,
+        request: &SetTimingProfileRequest,
+    ) -> Result<SetTimingProfileResponse, Refusal> {
+        let profile = convert::profile(&request.profile)?;
+        self.submit(ControlCommand::SetProfile(profile)).await?;
+        Ok(SetTimingProfileResponse {
+            profile: profile.to_string(),
         })
     }
 

@@ -14,6 +14,7 @@ use cells::CellHost;
 use cells::members::member;
 use codec::cell::migration::{give_agents_to_wire, take_region_to_wire};
 use control_state::{ControlMachine, DerivedCache};
+use futures::future::BoxFuture;
 use futures::future::join_all;
 use platform::Env;
 use ports::{Group, GroupStatus};
@@ -56,6 +57,13 @@ const AGENT_RELEASE_INTERVAL: Duration = Duration::from_secs(5);
 /// The author recorded for commands that the leader issues automatically.
 pub const SYSTEM_AUTHOR: &str = "antiphon";
 
+/// How long a leaving node that still had data to hand over may be unreachable before it is removed.
+const HANDOVER_PATIENCE: Duration = Duration::from_secs(600);
+
+/// Returns whether the other nodes have enough copies of the data of the leaving node with this name,
+/// or `None` if that node cannot be reached.
+pub type HandoverCheck = Box<dyn Fn(String) -> BoxFuture<'static, Option<bool>> + Send + Sync>;
+
 /// Drives the cluster toward its desired state while this node leads the control group.
 pub struct Reconciler {
     /// The node's clock, disk, network and executors.
@@ -66,6 +74,8 @@ pub struct Reconciler {
     pub proposer: Proposer,
     /// The cell replicas on this node.
     pub cells: CellHost,
+    /// Asks a leaving node about its data outside Raft.
+    pub has_handed_over: HandoverCheck,
     /// This node's cluster, ID, name and site.
     pub identity: NodeIdentity,
     /// The addresses that this node registers when it bootstraps the cluster.
@@ -83,6 +93,8 @@ pub struct Reconciler {
 /// State that the reconciler keeps between passes.
 #[derive(Default)]
 pub struct ReconcilerState {
+    /// When each leaving node last said that it still has data to hand over.
+    handing_over: BTreeMap<NodeId, Instant>,
     /// Nodes for which an action failed, with the end of each node's backoff.
     backoff_until: BTreeMap<u64, Instant>,
     /// The last time that cells were asked to give up idle agents who belong in another cell.
@@ -205,6 +217,7 @@ impl Reconciler {
         self.memo.backoff_until.retain(|_, until| *until > now);
         let status = self.group.status();
         ControlObservation {
+            handing_over: self.handing_over().await,
             voters: status.voters.iter().copied().collect(),
             is_joint: status.is_joint,
             learners: status.learners.iter().copied().collect(),
@@ -217,6 +230,21 @@ impl Reconciler {
             released_agents: self.release_agents().await,
             region_move_backoff: self.memo.next_region_move.is_some_and(|from| now < from),
         }
+    }
+
+    /// Returns the leaving nodes that have data to hand over, including those that are restarting.
+    async fn handing_over(&mut self) -> BTreeSet<NodeId> {
+        let state = self.proposer.state().latest();
+        let waiting = &mut self.memo.handing_over;
+        for (id, node) in state.member_nodes().filter(|(_, node)| !node.is_active()) {
+            match (self.has_handed_over)(node.name.to_string()).await {
+                Some(true) => waiting.remove(&id),
+                Some(false) => waiting.insert(id, Instant::now()),
+                None => None,
+            };
+        }
+        waiting.retain(|_, heard_at| heard_at.elapsed() < HANDOVER_PATIENCE);
+        waiting.keys().copied().collect()
     }
 
     /// Asks the cells to release idle agents that belong in another cell, and returns the released

@@ -17,6 +17,8 @@ use types::ids::{AgentId, CellId, LogIndex, NodeId, SiteId};
 /// What the control group's leader currently observes, apart from the control state.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct ControlObservation {
+    /// The leaving nodes that still hold data of which the others have too few copies.
+    pub(crate) handing_over: BTreeSet<NodeId>,
     /// The voters of the control group.
     pub(crate) voters: BTreeSet<u64>,
     /// True if a membership change is in progress (joint consensus).
@@ -250,6 +252,6 @@ fn removable_node(state: &ControlState, observed: &ControlObservation) -> Option
     let votes =
         |id: NodeId| observed.voters.contains(&id.0) || cells_of_node(state, id).next().is_some();
     let mut leaving = state.member_nodes().filter(|(_, node)| !node.is_active());
-    let (id, _) = leaving.find(|(id, _)| !votes(*id))?;
+    let (id, _) = leaving.find(|(id, _)| !votes(*id) && !observed.handing_over.contains(id))?;
     Some(ReconcileAction::RemoveNode(id))
 }

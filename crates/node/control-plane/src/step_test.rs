@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use topology::command::{ControlCommand, CreateCell, PlaceCell, RemoveNode};
+use topology::command::{ControlCommand, CreateCell, DecommissionNode, PlaceCell, RemoveNode};
 use topology::{ControlStateMachine, SiteState};
 use types::ids::{CellId, NodeId, RequestId, StaffId};
 
@@ -166,6 +166,27 @@ fn additional_cell_voters_are_recorded_after_promotion() {
         secondary_voters: [(site("fra"), NodeId(4)), (site("sha"), NodeId(5))].into(),
     });
     assert_eq!(cluster.next(&voting(&[1, 2, 3, 4, 5])), Some(placed));
+}
+
+#[test]
+fn leaving_node_is_removed_only_after_it_has_handed_over_its_files() {
+    let mut cluster = TestCluster::with_three_sites()
+        .with_main_cell()
+        .joined("fra", "fra-n2");
+    cluster.apply(ControlCommand::RetireNode(DecommissionNode {
+        request_id: RequestId::new("r").unwrap(),
+        by: StaffId::new("test").unwrap(),
+        node: NodeId(4),
+        successor: None,
+    }));
+    let done = observation(&[1, 2, 3], &[4]);
+    let busy = ControlObservation {
+        handing_over: BTreeSet::from([NodeId(4)]),
+        ..done.clone()
+    };
+    assert_eq!(cluster.next(&busy), None);
+    let removal = ReconcileAction::RemoveNode(NodeId(4));
+    assert_eq!(cluster.next(&done), Some(removal));
 }
 
 #[test]

@@ -121,33 +121,25 @@ struct EstablishedConn {
 impl LinkTask {
     async fn maintain(&self) {
         let mut backoff = BACKOFF_MIN;
-        let mut last_error = None;
+        let mut failures = raft::FailureLog::default();
         loop {
             let began = Instant::now();
             match self.open().await {
                 Ok(opened) => {
                     backoff = BACKOFF_MIN;
-                    last_error = None;
+                    failures.connected();
                     self.serve(opened).await;
                 }
-                Err(reason) => self.log_if_changed(&mut last_error, reason),
+                Err(reason) if failures.should_report(&reason) => {
+                    let peer = self.peer;
+                    tracing::warn!(peer, reason, "forwarding connection to a peer is down");
+                }
+                Err(_) => {}
             }
             // Measure from the start of the attempt. A timeout has already taken longer than the
             // backoff, and the peer may be back at any moment.
             sleep_until(began + self.env.random.jitter(backoff, 0.5)).await;
             backoff = (backoff * 2).min(BACKOFF_MAX);
-        }
-    }
-
-    /// Logs a connection failure unless it has the same reason as the previous one.
-    fn log_if_changed(&self, last_error: &mut Option<String>, reason: String) {
-        if last_error.as_ref() != Some(&reason) {
-            tracing::warn!(
-                peer = self.peer,
-                reason,
-                "forwarding connection to a peer is down"
-            );
-            *last_error = Some(reason);
         }
     }
 

@@ -468,6 +468,8 @@ impl AcceptedConn {
                 self.connection = connection;
                 identity
             }
+            // The caller gave up, for example while this node was starting.
+            Some(Ok(Err(error))) if is_hangup(&error) => return,
             Some(Ok(Err(error))) => return self.shared.log_refusal(self.from, &error),
             Some(Err(_)) | None => return,
         };
@@ -525,6 +527,11 @@ impl ListenerShared {
             tracing::debug!(%from, %reason, "refused a connection to the peer port");
         }
     }
+}
+
+fn is_hangup(error: &std::io::Error) -> bool {
+    use std::io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+    matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof)
 }
 
 /// A request to close a connection.

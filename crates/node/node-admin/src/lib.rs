@@ -1,5 +1,5 @@
 //! Administration of a single node: log filter, configuration reload, support bundle, spooled
-//! messages and drills.
+//! messages, drills and its [`clock`].
 //!
 //! A request can be sent to any node and is forwarded to the node that it names. Requests are safe
 //! to repeat. No response contains message text or secrets. The gRPC services are in the `api`
@@ -8,6 +8,7 @@
 //! For site failure drills, [`isolation`] cuts the node off from the network and [`drill`] decides
 //! when to reconnect it.
 
+pub mod clock;
 mod convert;
 pub mod drill;
 pub mod isolation;
@@ -24,9 +25,9 @@ use listener::ListenAddresses;
 use platform::Env;
 use ports::CallResult;
 use proto_api::v1::{
-    DrillView, DropSpooledMessageRequest, ErrorReason, GetLogLevelRequest, GetLogLevelResponse,
-    GetSupportBundleRequest, ListSpooledMessagesRequest, ReloadConfigRequest, ReloadConfigResponse,
-    SetLogLevelRequest, SetLogLevelResponse,
+    ConfirmClockRequest, ConfirmClockResponse, DrillView, DropSpooledMessageRequest, ErrorReason,
+    GetLogLevelRequest, GetLogLevelResponse, GetSupportBundleRequest, ListSpooledMessagesRequest,
+    ReloadConfigRequest, ReloadConfigResponse, SetLogLevelRequest, SetLogLevelResponse,
 };
 use proto_internal::raft::v1::{ForwardCall, IsolateNodeRequest, IsolateNodeResponse};
 use requests::errors::{self, RefusalExt, field_invalid};
@@ -39,6 +40,7 @@ use telemetry::log::level::{self, OverrideId};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::clock::ClusterClock;
 use crate::drill::{DrillRegistry, DrillWatchdog};
 use crate::isolation::NetworkIsolation;
 
@@ -76,6 +78,8 @@ impl std::fmt::Debug for ProcessHandles {
 pub struct NodeAdminDeps {
     /// The node's clock, disk, network and executors.
     pub env: Env,
+    /// The clock behind `env.clock`.
+    pub clock: Arc<ClusterClock>,
     /// This node's cluster, ID, name and site.
     pub identity: NodeIdentity,
     /// The addresses on which the node listens.
@@ -128,6 +132,10 @@ fn declare(handlers: &mut Handlers<LocalNodeAdmin>) {
             Target::node(&request.node)
         },
         |admin, request, _| Box::pin(async move { admin.reload_config(&request.requested_by) }),
+    );
+    handlers.routed::<ConfirmClockRequest>(
+        |request| Target::node(&request.node),
+        |admin, _, _| Box::pin(async move { admin.confirm_clock() }),
     );
     handlers.routed::<GetSupportBundleRequest>(
         |request| Target::node(&request.node),
@@ -246,6 +254,20 @@ impl LocalNodeAdmin {
         };
         self.0.env.edge.spawn("drill", isolate).detach();
         IsolateNodeResponse {}
+    }
+
+    fn confirm_clock(&self) -> Result<ConfirmClockResponse, proto_api::v1::Refusal> {
+        let node = self.0.identity.node_name.clone();
+        if !self.0.clock.confirm() {
+            let message = format!(
+                "node {node} follows the clocks of the majority, so there is nothing to confirm; \
+                 correct any clock that `antiphon status` reports"
+            );
+            return Err(errors::refusal(ErrorReason::WrongState, message));
+        }
+        let wall_ms = self.0.env.clock.now_ms();
+        tracing::info!(at_node = node, wall_ms, "an operator confirmed the clock");
+        Ok(ConfirmClockResponse { node, wall_ms })
     }
 
     fn logs(&self) -> Result<&LogHandles, proto_api::v1::Refusal> {

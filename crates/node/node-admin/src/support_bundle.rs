@@ -81,7 +81,7 @@ fn node(deps: &NodeAdminDeps) -> Value {
         "nodeId": identity.node_id,
         "site": identity.site,
         "clusterId": identity.cluster_id,
-        "profile": identity.profile,
+        "profile": deps.control.latest().cluster.as_ref().map(|cluster| cluster.profile.as_str()),
         "api": deps.addresses.api.to_string(),
         "peer": deps.addresses.peer.to_string(),
         "version": control_state::VERSION,
@@ -91,6 +91,7 @@ fn node(deps: &NodeAdminDeps) -> Value {
         "arch": std::env::consts::ARCH,
         "upMs": millis(deps.started.elapsed()),
         "wallMs": deps.env.clock.now_ms(),
+        "machineWallMs": deps.clock.machine_ms(),
         "logFilter": level.map(|level| level.filter),
     })
 }

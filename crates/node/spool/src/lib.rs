@@ -24,11 +24,10 @@ use acd::command::Open;
 use acd::conversation::Conversation;
 use acd::refusal::Refusal as Refused;
 use cells::CellHost;
-use cells::calendar::CalendarClock;
 use cells::quorum_probe::QuorumProbe;
 use control_state::ControlStateWatch;
 use forward::{Forwarder, call_timeout, millis};
-use platform::{Throttle, WallClock as _};
+use platform::{Throttle, WallClock};
 use ports::{CallResult, LeaderClient, OpenedStream};
 use proto_api::v1::{CustomerAttribute, ErrorReason, OpenRequest, Principal, Refusal, SendRequest};
 use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest, SpoolRecord, SpoolResponse};
@@ -76,7 +75,7 @@ pub struct SpoolDeps {
     /// Reports whether this node can reach a quorum of a cell.
     pub quorum_probe: QuorumProbe,
     /// The clock used for business hours.
-    pub calendar: CalendarClock,
+    pub clock: Arc<dyn WallClock>,
     /// Throttles warnings about messages that cannot be spooled.
     pub warn_throttle: Throttle,
 }
@@ -130,6 +129,18 @@ impl Spool {
     /// Returns the number of messages in the spool.
     pub fn pending_count(&self) -> usize {
         self.0.store.pending_count()
+    }
+
+    /// Returns how full the spool is, by the number of messages or by their size.
+    pub fn quota(&self) -> ports::Quota {
+        let (used, limit) = self.0.store.usage();
+        ports::Quota {
+            name: "spool",
+            scope: String::new(),
+            used: used as u64,
+            limit: limit as u64,
+            advice: "at 100%, an isolated site refuses messages; see `antiphon spool list`",
+        }
     }
 
     /// Returns the number of spooled messages whose delivery the cell refused with a non-retryable
@@ -232,7 +243,7 @@ impl Spool {
             &stored.config,
             &queue,
             account_and_zone,
-            self.0.calendar.now_ms(),
+            self.0.clock.now_ms(),
         )
     }
 

@@ -159,6 +159,15 @@ impl SpoolStore {
         *self.pending_count.borrow()
     }
 
+    /// Returns the use and the limit of the number of messages or of their size, whichever is fuller.
+    pub(super) fn usage(&self) -> (usize, usize) {
+        let index = self.index.lock();
+        match index.messages.len() * BYTES_MAX > index.bytes * MESSAGES_MAX {
+            true => (index.messages.len(), MESSAGES_MAX),
+            false => (index.bytes, BYTES_MAX),
+        }
+    }
+
     /// Subscribes to the number of spooled messages.
     pub(super) fn watch_count(&self) -> watch::Receiver<usize> {
         self.pending_count.subscribe()

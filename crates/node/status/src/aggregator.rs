@@ -14,14 +14,14 @@ use control_state::CONTROL_NAME;
 use forward::millis;
 use forward::serve::NodeStatusSource;
 use futures::future::join_all;
-use ports::ClusterAdmin;
+use node_admin::clock::PeerClock;
+use ports::{ClusterAdmin, Group as _};
 use proto_api::v1::{
     AbandonedCell, EndDrillRequest, EndDrillResponse, GetStatusResponse, GroupView, MemberView,
     NodeView, Refusal, SkipEntryRequest, SkipEntryResponse, StartDrillRequest, StartDrillResponse,
     VerifyCellRequest, VerifyCellResponse,
 };
 use proto_internal::raft::v1::NodeStatusResponse;
-use raft::Profile;
 use requests::StatsDetail;
 use requests::errors::field_invalid;
 use tokio::time::Instant;
@@ -38,9 +38,10 @@ use super::rtt::{Peer, PeerRtts};
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval for measuring clock offsets and round-trip times to peers.
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
-/// Delay before the first measurement, and the interval while a new peer's round-trip time appears
-/// too high.
+/// The interval while the time is in question, or a new peer's round-trip time appears too high.
 const FAST_PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval until a node that has just started has compared its clock with its peers'.
+const STARTUP_PROBE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Builds the cluster status by querying every member.
 pub struct StatusAggregator {
@@ -54,6 +55,7 @@ pub struct StatusAggregator {
 struct PeerReport {
     node_status: NodeStatusResponse,
     round_trip: Duration,
+    clock: PeerClock,
     clock_offset_ms: i64,
 }
 
@@ -102,7 +104,7 @@ impl ClusterAdmin for StatusAggregator {
             groups: add_unreported_cells(groups(&own, &reports), &control),
             stats,
             answered_by: local.node,
-            wall_ms: own.wall_ms,
+            wall_ms: self.node_status.env.clock.now_ms(),
             abandoned_cells: control
                 .abandoned_cells
                 .values()
@@ -229,12 +231,49 @@ impl StatusAggregator {
             .await?;
         let round_trip = start.elapsed();
         let then = node_status.wall_ms.saturating_add(millis(round_trip / 2));
-        let clock_offset_ms = difference(then, self.node_status.env.clock.now_ms());
+        let clock_offset_ms = difference(then, self.node_status.clock.machine_ms());
         Some(PeerReport {
             node_status,
             round_trip,
+            clock: self.node_status.clock.read_peer(then),
             clock_offset_ms,
         })
+    }
+
+    /// Waits for `pause`, or for less if the node's time needs to be checked.
+    async fn wait_for_probe(&self, pause: Duration) {
+        let clock = &self.node_status.clock;
+        let deadline = Instant::now() + pause;
+        loop {
+            let interval = match self.node_status.env.clock.is_settled() {
+                true => FAST_PROBE_INTERVAL,
+                false => STARTUP_PROBE_INTERVAL,
+            };
+            tokio::time::sleep(interval).await;
+            if clock.needs_comparison() || Instant::now() >= deadline {
+                return;
+            }
+        }
+    }
+
+    /// Corrects the node's time by the clocks of the peers that responded.
+    fn compare_clocks(&self, reports: &BTreeMap<u64, PeerReport>) {
+        let node = &self.node_status;
+        let voters = node.group.status().voters;
+        let members = match voters == [node.node] && reports.is_empty() {
+            // The only voter keeps serving without its peers.
+            true => 1,
+            // The local replica may not know every member yet.
+            false => node
+                .control
+                .latest()
+                .member_nodes()
+                .count()
+                .max(voters.len())
+                .max(2),
+        };
+        let peers = Vec::from_iter(reports.values().map(|report| report.clock));
+        node.clock.compare(&peers, members);
     }
 
     /// Periodically measures clock offsets and round-trip times to peers, until `stop` is canceled.
@@ -244,7 +283,6 @@ impl StatusAggregator {
     pub async fn watch_peers(
         self: Arc<Self>,
         observations: PeerObservations,
-        profile: Profile,
         stop: CancellationToken,
     ) {
         let mut pause = FAST_PROBE_INTERVAL;
@@ -255,7 +293,7 @@ impl StatusAggregator {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
-                () = tokio::time::sleep(pause) => {}
+                () = self.wait_for_probe(pause) => {}
             }
             let reports = self.query_peers().await;
             let mut offsets: Vec<i64> = reports
@@ -263,7 +301,8 @@ impl StatusAggregator {
                 .map(|report| report.clock_offset_ms)
                 .collect();
             offsets.sort_unstable();
-            self.node_status.calendar.update_from_offsets(&offsets);
+            self.compare_clocks(&reports);
+            let profile = self.node_status.group.profile();
             let skew = detector.check(&offsets);
             if let ClockSkew::NewlySkewed(problem) = &skew {
                 tracing::warn!(problem, "clock skew detected");

@@ -40,23 +40,24 @@ pub(super) fn diagnose(status: &mut GetStatusResponse) {
     let mut problems = identity_conflicts::problems(status);
     problems.extend(status.nodes.iter().flat_map(node_problems));
     problems.append(&mut status.problems);
-    problems.extend(site_count_problem(&status.nodes));
+    // A cluster with few sites is sound once it serves. It only promises less.
+    let formed = status.groups.len() > 1;
+    let few_sites = site_count_note(&status.nodes);
+    let expects_redundancy = formed && few_sites.is_none();
+    match formed {
+        true => status.notes.extend(few_sites),
+        false => problems.extend(few_sites),
+    }
     let sites = status.stats.iter().flat_map(|stats| &stats.sites);
     problems.extend(sites.filter_map(|site| site_health_problem(site, &status.nodes)));
     problems.extend(lost(&status.nodes));
     let awaited = unreachable_holders(&status.nodes);
-    problems.extend(awaited.iter().map(|node| {
-        format!(
-            "some archived conversations are not readable on any reachable node, and unreachable \
-             node {node} may hold them; its votes will not be reassigned until it returns or is \
-             removed"
-        )
-    }));
-    let (formed, is_alone) = (status.groups.len() > 1, status.nodes.len() == 1);
+    problems.extend(awaited.iter().map(|node| unreachable_holder_problem(node)));
     for (group, survived) in status.groups.iter().zip(&survived) {
-        problems.extend(group_problem(group, *survived, (formed, is_alone)));
+        problems.extend(group_problem(group, *survived, expects_redundancy));
         problems.extend(super::replica_reports::problems(group, &status.nodes));
         problems.extend(archive_backlog_problem(group));
+        problems.extend(archive_copies_problem(group, &status.nodes));
     }
     if status.routing_config_version == 0 {
         problems.push("no routing configuration has been applied".to_owned());
@@ -192,7 +193,8 @@ fn has_reachable_node(view: &SiteView, nodes: &[NodeView]) -> bool {
     nodes.any(|node| node.site == view.site && node.reachable)
 }
 
-fn site_count_problem(nodes: &[NodeView]) -> Option<String> {
+/// Returns what a cluster with too few sites cannot survive.
+fn site_count_note(nodes: &[NodeView]) -> Option<String> {
     let mut sites: Vec<&str> = nodes.iter().map(|node| node.site.as_str()).collect();
     sites.sort_unstable();
     sites.dedup();
@@ -206,8 +208,8 @@ fn site_count_problem(nodes: &[NodeView]) -> Option<String> {
             "the cluster has only two sites ({names}) and cannot survive the loss of either; add a third site"
         ),
         _ => format!(
-            "the cluster has only one site ({names}) and no redundancy; to survive a failure, add \
-             nodes at two more sites"
+            "the cluster has only one site ({names}) and no redundancy; to survive the failure \
+             of a node or a site, add nodes at two more sites"
         ),
     })
 }
@@ -215,7 +217,7 @@ fn site_count_problem(nodes: &[NodeView]) -> Option<String> {
 fn group_problem(
     group: &GroupView,
     tolerance: FaultTolerance,
-    (formed, is_single_node): (bool, bool),
+    expects_redundancy: bool,
 ) -> Option<String> {
     let name = &group.group;
     if let Some((index, stopped)) = majority_halt(group) {
@@ -231,8 +233,7 @@ fn group_problem(
     if group.leader.is_empty() {
         return Some(format!("group {name} currently has no leader"));
     }
-    // The cluster's own problem already says that a single node has no redundancy.
-    if formed && tolerance.sites == 0 && !is_single_node {
+    if expects_redundancy && tolerance.sites == 0 {
         return Some(format!(
             "group {name} would lose its quorum if one more site failed"
         ));
@@ -268,6 +269,13 @@ fn lost(nodes: &[NodeView]) -> Option<String> {
     ))
 }
 
+fn unreachable_holder_problem(node: &str) -> String {
+    format!(
+        "some archived conversations are not readable on any reachable node, and unreachable node \
+         {node} may hold them; its votes will not be reassigned until it returns or is removed"
+    )
+}
+
 /// Returns the unreachable nodes that may hold the only readable copy of some archived
 /// conversations.
 fn unreachable_holders(nodes: &[NodeView]) -> BTreeSet<String> {
@@ -292,6 +300,27 @@ fn archive_size_problem(node: &str, archive: &ArchiveView) -> Option<String> {
             "the archive of node {node} is {gib}.{tenth} GiB over its {cap} GiB limit because \
              the newest day of data is never evicted; raise storage.archive_max_gib, and enlarge \
              the disk if needed"
+        )
+    })
+}
+
+/// Returns a message if the loss of one site would take archived conversations with it. A single
+/// voter that is behind is normal, because a cell archives as soon as a majority has the data.
+fn archive_copies_problem(group: &GroupView, nodes: &[NodeView]) -> Option<String> {
+    let votes = |node: &&NodeView| {
+        let mut members = group.members.iter();
+        members.any(|member| member.voter && member.node == node.node)
+    };
+    let is_complete = |node: &&NodeView| node.archive.as_ref().is_none_or(|view| view.complete);
+    let (complete, behind): (Vec<_>, Vec<_>) = nodes.iter().filter(votes).partition(is_complete);
+    let sites = BTreeSet::from_iter(complete.iter().map(|node| &node.site));
+    let is_short = group.group != CONTROL_NAME && !behind.is_empty() && sites.len() < 2;
+    is_short.then(|| {
+        let names = Vec::from_iter(behind.iter().map(|node| node.node.as_str())).join(", ");
+        format!(
+            "the archived conversations of cell {} have too few copies until the archives of \
+             {names} are complete",
+            group.group
         )
     })
 }

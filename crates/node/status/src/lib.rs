@@ -17,11 +17,13 @@ mod identity_conflicts;
 mod journal;
 mod liveness;
 pub mod metrics;
+mod quotas;
 pub mod readiness;
 mod replica_reports;
 mod residency;
 mod rtt;
 pub mod skip;
+mod stalls;
 mod start_drill;
 mod verify_cell;
 
@@ -32,12 +34,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cells::CellHost;
-use cells::calendar::CalendarClock;
 use cells::group_view::{add_halt, group_view};
 use control_plane::observations::PeerObservations;
 use control_state::{CONTROL_GROUP, CONTROL_NAME, ControlMachine, ControlStateWatch};
 use forward::Forwarder;
 use forward::serve::NodeStatusSource;
+use node_admin::clock::ClusterClock;
 use node_admin::drill::DrillRegistry;
 use platform::{Env, ResourceUsage};
 use ports::{CallResult, Group, Halt};
@@ -57,6 +59,7 @@ use verify::live::LocalVerification;
 
 pub use aggregator::StatusAggregator;
 pub use rtt::timing_profiles;
+pub use stalls::Stalls;
 
 /// Builds this node's own status from its components.
 pub struct NodeStatus {
@@ -82,8 +85,12 @@ pub struct NodeStatus {
     pub guard: RollbackGuard,
     /// The latest clock and latency measurements, and the warnings derived from them.
     pub observations: PeerObservations,
-    /// The calendar clock, which is updated with the measured clock offsets.
-    pub calendar: CalendarClock,
+    /// The node's time, which is corrected whenever the peers' clocks are read.
+    pub clock: Arc<ClusterClock>,
+    /// The times that this node's consensus threads did not run.
+    pub stalls: Stalls,
+    /// The problems that the services and background tasks report.
+    pub problems: ports::Problems,
     /// Customer messages that are waiting for the site to reconnect.
     pub spool: Spool,
     /// The last drill (simulated outage) of this site, and the requests to end drills of other
@@ -115,6 +122,7 @@ impl NodeStatusSource for NodeStatus {
                 .journal()
                 .map(|journal| journal::view(journal, &control)),
             drill: self.drills.last(),
+            unconfirmed_wall_ms: self.clock.unconfirmed_ms().unwrap_or(0),
             ..base
         };
         let status = self.group.status();
@@ -125,7 +133,7 @@ impl NodeStatusSource for NodeStatus {
         NodeStatusResponse {
             node: Some(node),
             groups,
-            wall_ms: self.env.clock.now_ms(),
+            wall_ms: self.clock.machine_ms(),
             connected_nodes: self.forwarder.connected(),
             site_rtts: self.observations.site_rtts_to_wire(),
             stalled: self.stalled(),
@@ -207,6 +215,7 @@ impl NodeStatus {
 
     fn problems(&self) -> Vec<String> {
         let mut problems = self.observations.warnings();
+        problems.extend(self.problems.list());
         match &*self.wal.health().borrow() {
             WalHealth::Healthy => {}
             WalHealth::NoSpace { reason } => problems.push(format!(

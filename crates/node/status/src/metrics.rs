@@ -66,6 +66,24 @@ const LOG_LINES_DROPPED: MetricDesc = MetricDesc {
     help: "Log lines that were dropped because standard error was closed or not read fast enough.",
     labels: &[],
 };
+const DELETION_HELD: MetricDesc = MetricDesc {
+    name: "antiphon_deletion_held",
+    kind: MetricKind::Gauge,
+    help: "1 while the node deletes no expired data because the date is in doubt.",
+    labels: &[],
+};
+const STALLS: MetricDesc = MetricDesc {
+    name: "antiphon_stalls_total",
+    kind: MetricKind::Counter,
+    help: "Times that the node's consensus threads ran at least 250 ms late.",
+    labels: &[],
+};
+const STALL_SECONDS: MetricDesc = MetricDesc {
+    name: "antiphon_stall_seconds_total",
+    kind: MetricKind::Counter,
+    help: "The total duration of those stalls. Each is measured as up to 0.2 s shorter than it was.",
+    labels: &[],
+};
 const CLOCK_OFFSET: MetricDesc = MetricDesc {
     name: "antiphon_clock_offset_seconds",
     kind: MetricKind::Gauge,
@@ -97,6 +115,13 @@ const SPOOL_MESSAGES: MetricDesc = MetricDesc {
     kind: MetricKind::Gauge,
     help: "Customer messages that were spooled while the node had no quorum and have not been delivered yet.",
     labels: &[],
+};
+const QUOTA_USED: MetricDesc = MetricDesc {
+    name: "antiphon_quota_fill_ratio",
+    kind: MetricKind::Gauge,
+    help: "The share of a quota that is used, which exceeds 1 while a reserve is used. The scope is a \
+     Raft group, whose leader reports it, or empty for a quota of the node.",
+    labels: &["quota", "scope"],
 };
 const REGION_MIGRATION_PENDING: MetricDesc = MetricDesc {
     name: "antiphon_region_migration_pending",
@@ -149,6 +174,14 @@ const ARCHIVE_COMPLETE: MetricDesc = MetricDesc {
     labels: &[],
 };
 
+/// Metrics for the archive.
+const ARCHIVE: [MetricDesc; 4] = [
+    ARCHIVE_BACKLOG,
+    ARCHIVE_BACKLOG_BYTES,
+    ARCHIVE_BYTES,
+    ARCHIVE_COMPLETE,
+];
+
 /// Metrics for calls to external services.
 const OUTBOUND: [MetricDesc; 3] = [
     traces::SPANS_SENT,
@@ -163,6 +196,9 @@ pub fn table() -> Vec<MetricDesc> {
         READY,
         UPTIME_SECONDS,
         LOG_LINES_DROPPED,
+        DELETION_HELD,
+        STALLS,
+        STALL_SECONDS,
         CLOCK_OFFSET,
         DISK_FREE,
         REGION_MIGRATION_PENDING,
@@ -170,6 +206,7 @@ pub fn table() -> Vec<MetricDesc> {
         LOG_FAILED,
         IDENTITY_CONFLICT,
         SPOOL_MESSAGES,
+        QUOTA_USED,
     ];
     let store = [
         storage::metrics::FSYNC_SECONDS,
@@ -208,19 +245,13 @@ pub fn table() -> Vec<MetricDesc> {
         actors::metrics::ALARMS,
         cell_handlers::EWT_PREDICTIONS,
     ];
-    let archive = [
-        ARCHIVE_BACKLOG,
-        ARCHIVE_BACKLOG_BYTES,
-        ARCHIVE_BYTES,
-        ARCHIVE_COMPLETE,
-    ];
     [
         &node[..],
         &store,
         &rpc,
         &raft,
         &actors,
-        &archive,
+        &ARCHIVE,
         contact_center::METRICS,
         &OUTBOUND,
         process::METRICS,
@@ -294,6 +325,10 @@ impl MetricsCollector {
             .as_ref()
             .map(NonBlockingOutput::dropped_lines);
         page.single(&LOG_LINES_DROPPED, dropped.unwrap_or(0));
+        page.single(&DELETION_HELD, u8::from(!status.env.clock.may_delete()));
+        let (stalls, stalled) = status.stalls.totals();
+        page.single(&STALLS, stalls);
+        page.single(&STALL_SECONDS, stalled.as_secs_f64());
         let mut offset = page.metric(&CLOCK_OFFSET);
         if let Some(ms) = status.observations.clock_ahead_ms() {
             offset.sample(&[], ms as f64 / 1_000.0);
@@ -330,6 +365,10 @@ impl MetricsCollector {
         let failed = matches!(&*wal.health().borrow(), storage::WalHealth::Failed { .. });
         page.single(&LOG_FAILED, u8::from(failed));
         page.single(&SPOOL_MESSAGES, self.status.spool.pending_count());
+        let mut used = page.metric(&QUOTA_USED);
+        for quota in self.status.problems.quotas() {
+            used.sample(&[quota.name, &quota.scope], quota.used_ratio());
+        }
         page.single(&storage::metrics::LOG_SEGMENTS, wal.segments());
         let journal = wal
             .journal()

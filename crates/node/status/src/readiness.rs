@@ -114,20 +114,38 @@ impl ReadinessMonitor {
     }
 
     async fn monitor(&self) {
-        let started = Instant::now();
+        let mut report_at = Instant::now() + FORMING_WARNING_DELAY;
+        let mut was_missing_sites = false;
         while !self.has_leaders() {
-            if started.elapsed() >= FORMING_WARNING_DELAY {
-                self.report_startup_blocker();
+            let missing = too_few_sites(&self.control.latest());
+            // Once the last site has joined, the elections get their usual time.
+            if std::mem::replace(&mut was_missing_sites, missing.is_some()) && missing.is_none() {
+                report_at = Instant::now() + FORMING_WARNING_DELAY;
+            }
+            if Instant::now() >= report_at {
+                self.report_startup_blocker(missing);
             }
             sleep(STARTUP_POLL_INTERVAL).await;
         }
         wait_until_caught_up(&self.control_sync, &self.cells).await;
-        let mut published = None;
+        let mut published: Option<ReadinessCheck> = None;
+        let mut warn_at = None;
         while !self.cluster.is_shutting_down() {
             let check = self.check();
             if published.as_ref() != Some(&check) {
                 self.publish(&check).await;
-                published = Some(check);
+                // Problems are normal for a moment while the node starts or a cell is created.
+                let has_failed = !check.is_ready && published.is_some_and(|last| last.is_ready);
+                let delay = if has_failed {
+                    Duration::ZERO
+                } else {
+                    FORMING_WARNING_DELAY
+                };
+                warn_at = (!check.problems.is_empty()).then(|| Instant::now() + delay);
+                published = Some(check.clone());
+            }
+            if warn_at.take_if(|at| *at <= Instant::now()).is_some() {
+                self.warn(&check);
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -138,8 +156,7 @@ impl ReadinessMonitor {
 
     /// Reports what a starting node is waiting for, such as more sites. Logs each distinct reason
     /// once.
-    fn report_startup_blocker(&self) {
-        let missing = too_few_sites(&self.control.latest());
+    fn report_startup_blocker(&self, missing: Option<String>) {
         let reason = missing.unwrap_or_else(|| STARTING.to_owned());
         let changed = self.readiness_state.problems.send_if_modified(|published| {
             let changed = *published != [reason.as_str()];
@@ -150,7 +167,10 @@ impl ReadinessMonitor {
         });
         if changed {
             let at_node = &self.identity.node_name;
-            tracing::warn!(at_node, reason, "the node is not ready yet");
+            match reason == STARTING {
+                true => tracing::warn!(at_node, reason, "the node is not ready yet"),
+                false => tracing::info!(at_node, reason, "the node is waiting for more sites"),
+            }
         }
     }
 
@@ -164,7 +184,7 @@ impl ReadinessMonitor {
         // Shutdown sets its flag before it clears readiness, so checking the flag under this lock
         // cannot undo that.
         let mut shutting_down = false;
-        self.readiness_state.is_ready.send_if_modified(|published| {
+        let has_changed = self.readiness_state.is_ready.send_if_modified(|published| {
             shutting_down = self.cluster.is_shutting_down();
             !shutting_down && std::mem::replace(published, is_ready) != is_ready
         });
@@ -177,17 +197,21 @@ impl ReadinessMonitor {
             return;
         }
         let at_node = &self.identity.node_name;
+        if is_ready && (has_changed || check.problems.is_empty()) {
+            tracing::info!(at_node, "the node is ready");
+        }
+    }
+
+    fn warn(&self, check: &ReadinessCheck) {
+        let at_node = &self.identity.node_name;
         let reason = check.problems.join("; ");
-        match (is_ready, check.problems.is_empty()) {
-            (true, true) => tracing::info!(at_node, "the node is ready"),
-            (true, false) => {
-                tracing::warn!(
-                    at_node,
-                    reason,
-                    "the node is ready, but some Raft groups are unavailable"
-                );
-            }
-            (false, _) => tracing::warn!(at_node, reason, "the node is not ready"),
+        match check.is_ready {
+            true => tracing::warn!(
+                at_node,
+                reason,
+                "the node is ready, but some Raft groups are unavailable"
+            ),
+            false => tracing::warn!(at_node, reason, "the node is not ready"),
         }
     }
 
@@ -217,7 +241,7 @@ impl ReadinessMonitor {
                 problems: vec![node_problem],
             };
         }
-        let quorum_timeout = self.quorum_probe.quorum_timeout;
+        let quorum_timeout = self.quorum_probe.quorum_timeout();
         let control = group_problem(&self.group, CONTROL_NAME, quorum_timeout);
         let cells = self.cells.voting_replicas();
         let cells = cells.iter();
@@ -258,7 +282,7 @@ impl ReadinessMonitor {
 }
 
 /// The result of one readiness check.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 struct ReadinessCheck {
     is_ready: bool,
     /// One message per current problem.

@@ -20,8 +20,8 @@ const SAMPLE_WINDOW: usize = 6;
 /// A peer's site and node name.
 pub(super) type Peer = (SiteId, String);
 
-/// Returns the name of each timing profile and the maximum round-trip time that its elections
-/// tolerate, fastest profile first.
+/// Returns the name of each timing profile that suits any machine, and the maximum round-trip time
+/// that its elections tolerate, fastest profile first.
 #[must_use]
 pub fn timing_profiles() -> [(&'static str, Duration); 3] {
     [Profile::Lan, Profile::Regional, Profile::Global]
@@ -56,8 +56,8 @@ impl PeerRtts {
         (*took > limit).then(|| {
             format!(
                 "round-trip time to {peer} is {} ms, but timing profile {} supports at most {} \
-                 ms, which can cause needless leader elections. The profile is fixed when a \
-                 cluster is created; choose it with `antiphon init --profile`",
+                 ms, which can cause needless leader elections. Choose another with \
+                 `antiphon profile set`",
                 took.as_millis(),
                 profile.name(),
                 limit.as_millis()

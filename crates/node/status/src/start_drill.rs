@@ -45,6 +45,13 @@ impl StatusAggregator {
             );
             return Err(refusal(ErrorReason::ClusterDegraded, message).with("problem", problem));
         }
+        let mut groups = status.groups.iter();
+        if let Some(group) = groups.find(|group| group.tolerated_site_failures == 0) {
+            let problem = format!("group {} cannot survive the loss of a site", group.group);
+            let message =
+                format!("cannot start a drill, because it would cause an outage: {problem}");
+            return Err(refusal(ErrorReason::ClusterDegraded, message).with("problem", problem));
+        }
         if let Some(problem) = self.node_status.drills.cooldown_reason(&request.site) {
             let message = format!("cannot start another drill yet: {problem}");
             return Err(refusal(ErrorReason::ClusterDegraded, message).with("problem", problem));

@@ -211,6 +211,26 @@ fn two_site_cluster_is_reported_with_a_join_suggestion() {
 }
 
 #[test]
+fn sound_cluster_with_few_sites_is_healthy_and_says_what_it_cannot_survive() {
+    for (names, note) in [
+        (&["sha-n1"][..], "no redundancy"),
+        (&["sha-n1", "sha-n2"], "no redundancy"),
+        (&["sha-n1", "fra-n1"], "cannot survive the loss of either"),
+    ] {
+        let groups = ["control", "c1"].map(|name| group(name, "sha-n1", &["sha-n1"]));
+        let mut status = GetStatusResponse {
+            nodes: names.iter().map(|name| node(name, true)).collect(),
+            groups: groups.into(),
+            routing_config_version: 1,
+            ..GetStatusResponse::default()
+        };
+        diagnose(&mut status);
+        assert_eq!(status.health(), Health::Ok, "{:?}", status.problems);
+        assert!(status.notes[0].contains(note), "{:?}", status.notes);
+    }
+}
+
+#[test]
 fn clock_skew_over_500_ms_is_reported() {
     let mut status = three_node_status([true; 3]);
     status.nodes[2].clock_offset_ms = -501;
@@ -257,6 +277,7 @@ fn conversations_lost_from_every_archive_are_reported_once() {
         problems_with(|status| {
             for node in &mut status.nodes[..2] {
                 node.archive = Some(ArchiveView {
+                    complete: true,
                     lost: named.clone(),
                     lost_count,
                     ..ArchiveView::default()
@@ -330,4 +351,15 @@ fn abandoning_a_cell_without_quorum_is_suggested_while_other_groups_work() {
         .iter()
         .filter(|line| line.starts_with(wanted));
     assert_eq!(named.count(), 1, "{:?}", status.next_steps);
+}
+
+#[test]
+fn archive_that_is_complete_at_only_one_site_is_not_healthy() {
+    let mut status = three_node_status([true; 3]);
+    for (behind, health) in [(0, Health::Ok), (1, Health::Degraded)] {
+        status.nodes[behind].archive = Some(ArchiveView::default());
+        diagnose(&mut status);
+        assert_eq!(status.health(), health);
+    }
+    assert!(status.problems[0].contains("too few copies"));
 }

@@ -81,18 +81,20 @@ enum SnapshotState {
 }
 
 /// Result of verifying a data directory.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct DirectoryReport {
     /// The verification result for each Raft group, from its snapshot and log.
     pub groups: Vec<VerifyReport>,
     /// The node's copy of the control state, or `None` if it has no control group replica.
     pub control: Option<ControlStateMachine>,
+    /// The state of each cell after its committed entries.
+    pub cells: Vec<Cell>,
     /// The verification result for the audit journal. The groups' results do not depend on it.
     pub journal: JournalReport,
 }
 
 /// Result of replaying the log and audit journal of a data directory.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct ReplayResult {
     /// The node that the directory belongs to, or `None` if it has no identity file.
     pub node: Option<NodeId>,
@@ -100,6 +102,8 @@ pub struct ReplayResult {
     pub groups: Vec<VerifyReport>,
     /// The node's copy of the control state, or `None` if it has no control group replica.
     pub control: Option<ControlStateMachine>,
+    /// The state of each replayed cell after its committed entries.
+    pub cells: Vec<Cell>,
 }
 
 /// Verifies every Raft group and the audit journal in a data directory.
@@ -113,11 +117,15 @@ pub async fn verify_directory(
 ) -> Result<DirectoryReport, VerifyError> {
     let mut directory = DataDirectory::read(disk.clone(), dir, ScanScope::Log).await?;
     let ReplayResult {
-        groups, control, ..
+        groups,
+        control,
+        cells,
+        ..
     } = directory.apply(None, &mut |_, _, _| {}).await?;
     Ok(DirectoryReport {
         groups,
         control,
+        cells,
         journal: journal::verify_journal(disk, &dir.join(LOG)).await,
     })
 }
@@ -215,12 +223,17 @@ impl DataDirectory {
             })
             .await?
         {}
+        let states = replays
+            .values()
+            .filter_map(|replay| replay.verifier.state());
+        let cells = states.cloned().collect();
         let (reports, control) = finish(replays, groups);
         let identity = read_identity_from(&*self.disk, &self.dir).await?;
         Ok(ReplayResult {
             node: identity.map(|identity| NodeId(identity.node_id)),
             groups: reports,
             control,
+            cells,
         })
     }
 }

@@ -31,6 +31,9 @@ pub struct InboundMessage {
     pub quoted: String,
     /// The attached files.
     pub files: Vec<InboundFile>,
+    /// If not empty, the provider keeps the message, and its inline file with the index `N` can be
+    /// [downloaded](crate::Adapter::download) later with the reference `{files_reference}/N`.
+    pub files_reference: String,
     /// When the customer sent it, in Unix milliseconds, or 0 if unknown.
     pub sent_ms: u64,
     /// True if a program sent it, like an out-of-office reply. It must never be answered

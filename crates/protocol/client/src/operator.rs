@@ -55,6 +55,8 @@ impl Operator {
         get_log_level(api::GetLogLevelRequest) -> api::GetLogLevelResponse, Reads;
         /// Temporarily changes a node's log level. Idempotent.
         set_log_level(api::SetLogLevelRequest) -> api::SetLogLevelResponse, ChangesWithoutId;
+        /// Tells a single node that its machine's clock is right, after it has jumped. Idempotent.
+        confirm_clock(api::ConfirmClockRequest) -> api::ConfirmClockResponse, ChangesWithoutId;
         /// Makes a node reload its configuration file. Idempotent.
         reload_config(api::ReloadConfigRequest) -> api::ReloadConfigResponse, ChangesWithoutId;
         /// Lists the customer messages that a node stored while its site was isolated and has not

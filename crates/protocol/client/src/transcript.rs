@@ -15,7 +15,7 @@ pub(crate) const PAGES_MAX: usize = 128;
 pub struct Transcript {
     /// The state of the conversation when the last page was read.
     pub conversation: api::ConversationSummary,
-    /// All items, numbered consecutively from 1.
+    /// All items, in order.
     pub items: Vec<api::TranscriptItem>,
     /// All internal notes.
     pub notes: Vec<api::InternalNote>,
@@ -26,8 +26,16 @@ pub struct Transcript {
 pub struct CustomerTranscript {
     /// The state of the conversation when the last page was read.
     pub conversation: api::CustomerConversationSummary,
-    /// All items, numbered consecutively from 1.
+    /// All items, in order.
     pub items: Vec<api::CustomerTranscriptItem>,
+}
+
+/// After a restore, the next item of an existing conversation is numbered 1 plus a multiple of this.
+const ERA_STEP: u64 = 100_000;
+
+/// Returns true if no item lies between the sequence numbers `last` and `next`.
+pub(crate) fn follows(last: u64, next: u64) -> bool {
+    next > last && (next - last == 1 || next % ERA_STEP == 1)
 }
 
 /// Checks that the sequence numbers of a page of conversation `id` directly follow `after`.
@@ -36,14 +44,15 @@ pub(crate) fn check_no_gap(
     after: u64,
     sequences: impl Iterator<Item = u64>,
 ) -> Result<(), CallError> {
-    let mut pairs = sequences.zip(after + 1..);
-    match pairs.find(|(sequence, expected)| sequence != expected) {
-        None => Ok(()),
-        Some((sequence, _)) => {
+    let mut last = after;
+    for sequence in sequences {
+        if !follows(last, sequence) {
             let message = format!("the transcript of {id} has a gap before item {sequence}");
-            Err(CallError::local(CallErrorKind::Internal, message))
+            return Err(CallError::local(CallErrorKind::Internal, message));
         }
+        last = sequence;
     }
+    Ok(())
 }
 
 /// Returns the error for a transcript that does not end within [`PAGES_MAX`] pages.

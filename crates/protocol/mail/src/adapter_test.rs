@@ -140,6 +140,26 @@ async fn renumbered_mailbox_is_read_again_with_the_same_ids() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn file_can_be_downloaded_again_while_its_mail_is_in_the_mailbox() {
+    let (servers, adapter) = start(&[]).await;
+    let mail = "From: ann@example.org\r\nContent-Type: application/pdf\r\n\r\n%PDF";
+    servers.state().mails.push((mail.into(), false));
+    let polled = adapter.poll("").await.unwrap();
+    let Event::Message(message) = &polled.events[0] else {
+        panic!("the mail was rejected");
+    };
+    let reference = format!("{}/0", message.files_reference);
+    assert_eq!(adapter.download(&reference, 100).await.unwrap(), "%PDF");
+    servers.state().mails[0].0 = mail.replace("ann@", "bob@");
+    let replaced = adapter.download(&reference, 100).await;
+    assert!(matches!(replaced, Err(ProviderError::Refused(_))));
+    servers.state().mails[0].0 = mail.into();
+    servers.state().validity += 1;
+    let gone = adapter.download(&reference, 100).await;
+    assert!(matches!(gone, Err(ProviderError::Refused(_))));
+}
+
+#[tokio::test(start_paused = true)]
 async fn oversized_mail_is_rejected_without_fetching_it() {
     let (servers, adapter) = start(&[("size_max_mib", "1")]).await;
     servers.deliver(&"x".repeat(1 << 20), false);
@@ -161,13 +181,12 @@ async fn failed_commands_skip_no_mail_until_one_mail_stays_unreadable() {
     let (servers, adapter) = start(&[]).await;
     servers.deliver("broken", false);
     servers.deliver("fine", false);
-    for command in ["SEARCH", "FETCH 1"] {
-        servers.state().refusal = Some((command, "NO failed"));
-        assert!(matches!(
-            adapter.poll("").await,
-            Err(ProviderError::Unavailable(_))
-        ));
-    }
+    servers.state().refusal = Some(("SEARCH", "NO failed"));
+    let failed = adapter.poll("").await;
+    assert!(matches!(failed, Err(ProviderError::Unavailable(_))));
+    servers.state().refusal = Some(("FETCH 1", "NO failed"));
+    let blocked = adapter.poll("").await;
+    assert!(matches!(blocked, Err(ProviderError::Refused(_))));
     sleep(Duration::from_secs(600)).await;
     let events = poll(&adapter, &mut String::new()).await;
     assert!(events[0].contains("UID 1; it is still in the mailbox"));

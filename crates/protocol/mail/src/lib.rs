@@ -98,6 +98,10 @@ impl Adapter for Email {
         self.mailbox.lock().await.poll(&self.account, cursor).await
     }
 
+    async fn download(&self, reference: &str, _: usize) -> Result<bytes::Bytes, ProviderError> {
+        mailbox::download_file(&self.account, reference).await
+    }
+
     async fn send(&self, message: &OutboundMessage) -> Result<String, ProviderError> {
         let (account, message) = (self.account.clone(), message.clone());
         let compose = move || compose::compose(&account, &message);

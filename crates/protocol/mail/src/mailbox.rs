@@ -7,7 +7,7 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use adapters::{Event, Polled, ProviderError, Rejected};
+use adapters::{Event, FileContent, Polled, ProviderError, Rejected};
 use bytes::Bytes;
 use tokio::time::Instant;
 
@@ -156,7 +156,14 @@ impl Mailbox {
             match download(session, uid, account.mail_bytes_max).await? {
                 Some((raw, size_bytes)) => {
                     batch_bytes += raw.len();
-                    events.extend(parse(account, raw, size_bytes).await);
+                    let mut event = parse(account, raw, size_bytes).await;
+                    if let Some(Event::Message(message)) = &mut event
+                        && !message.files.is_empty()
+                    {
+                        let print = fingerprint(message);
+                        message.files_reference = format!("{}/{uid}/{print}", cursor.validity);
+                    }
+                    events.extend(event);
                 }
                 // The next poll starts with this mail, unless it has been deleted.
                 None if index > 0 => break,
@@ -177,14 +184,52 @@ impl Mailbox {
         let (_, since) = *self
             .unreadable
             .insert(known.unwrap_or((uid, Instant::now())));
-        let error = unavailable("IMAP", format!("does not return the mail with UID {uid}"));
+        let error = format!("the IMAP server does not return the mail with UID {uid}");
         if since.elapsed() < UNREADABLE_TIME_MAX {
-            return Err(error);
+            return Err(ProviderError::Refused(error));
         }
         Ok(Event::Rejected(Rejected {
             reason: format!("{error}; it is still in the mailbox"),
             ..Rejected::default()
         }))
+    }
+}
+
+/// Tells a mail from another that has the same UID, such as after the account has been pointed at
+/// another mailbox.
+fn fingerprint(message: &adapters::InboundMessage) -> u32 {
+    let mut hash = ring::digest::Context::new(&ring::digest::SHA256);
+    let names = message.files.iter().map(|file| &file.name);
+    for text in [&message.sender, &message.text].into_iter().chain(names) {
+        hash.update(text.as_bytes());
+    }
+    let first = hash.finish().as_ref().first_chunk().copied();
+    u32::from_be_bytes(first.unwrap_or_default())
+}
+
+/// Reads a mail again, and returns the file with the reference `UIDVALIDITY/UID/FINGERPRINT/INDEX`.
+pub(crate) async fn download_file(
+    account: &Account,
+    reference: &str,
+) -> Result<Bytes, ProviderError> {
+    let gone = || ProviderError::Refused("the mail is no longer in the mailbox".to_owned());
+    let numbers = Vec::from_iter(reference.split('/').flat_map(str::parse::<u32>));
+    let [validity, uid, print, index] = numbers[..] else {
+        return Err(gone());
+    };
+    let mut session = Session::open(account).await?;
+    if session.validity != validity || !session.search(&format!("UID {uid}")).await?.contains(&uid)
+    {
+        return Err(gone());
+    }
+    let mail = download(&mut session, uid, account.mail_bytes_max).await?;
+    let (raw, size_bytes) = mail.ok_or_else(|| unavailable("IMAP", "does not return the mail"))?;
+    let Some(Event::Message(message)) = parse(account, raw, size_bytes).await else {
+        return Err(gone());
+    };
+    match message.files.get(index as usize).map(|file| &file.content) {
+        Some(FileContent::Inline(bytes)) if fingerprint(&message) == print => Ok(bytes.clone()),
+        _ => Err(gone()),
     }
 }
 

@@ -66,9 +66,6 @@ pub struct CellDeps {
     pub routing_config: watch::Receiver<Option<VersionedRoutingConfig>>,
     /// Determines whether an outage on our side caused a client to disconnect.
     pub faults: Arc<dyn leader::FaultAttribution>,
-    /// Time without a quorum after which streams are ended, in milliseconds. It equals one election
-    /// timeout, and streams are marked as interrupted until then.
-    pub interrupted_after_ms: u64,
     /// The archives that store conversations evicted from the state.
     pub archives: Archives,
     /// Cancels the cell's tasks.
@@ -214,7 +211,6 @@ pub fn start_cell(
         registry,
         voters,
         cell: deps.cell,
-        interrupted_after_ms: deps.interrupted_after_ms,
         stop: deps.stop,
     };
     let task = core.env.raft.spawn("leader", leader::run(leader_deps));

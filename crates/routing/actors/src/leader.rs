@@ -76,6 +76,5 @@ pub(crate) struct LeaderDeps {
     pub(crate) registry: Arc<dyn CellRegistry>,
     pub(crate) voters: Arc<dyn VoterClient>,
     pub(crate) cell: CellId,
-    pub(crate) interrupted_after_ms: u64,
     pub(crate) stop: CancellationToken,
 }

@@ -16,8 +16,9 @@ use acd::reply::Reply;
 use bytes::Bytes;
 use codec::cell::HashChainApplier;
 use mutants::{MutantState, mutant};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use platform::Tracer;
+use platform::YieldingRwLock;
 use platform::trace::TraceContext;
 use ports::{
     HaltRemedy, HaltRequest, LogChain, LogPosition, RestoreError, SnapshotView, StateMachine,
@@ -48,7 +49,7 @@ impl AssigneeLookup for Cell {
 
 /// State shared by the replica, its readers and the leader tasks.
 pub(crate) struct ReplicaShared {
-    pub(crate) cell: RwLock<Cell>,
+    pub(crate) cell: YieldingRwLock<Cell>,
     pub(crate) applied: watch::Sender<u64>,
     record_revision: watch::Sender<u64>,
     pub(crate) clock: Mutex<CellClock>,
@@ -261,7 +262,7 @@ impl ReplicaView {
 /// Creates an empty replica of a cell and a view for reading it.
 pub fn replica(cell: CellId) -> (CellReplica, ReplicaView) {
     let shared = Arc::new(ReplicaShared {
-        cell: RwLock::new(Cell::new(cell)),
+        cell: YieldingRwLock::new(Cell::new(cell)),
         applied: watch::Sender::new(0),
         record_revision: watch::Sender::new(0),
         clock: Mutex::new(CellClock::default()),

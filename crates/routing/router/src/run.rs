@@ -18,7 +18,7 @@ use codec::routing_config::{priority, residency_to_wire};
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use futures::stream::{self, FuturesUnordered, StreamExt};
-use platform::{Env, Task, WallClock};
+use platform::{Env, Task};
 use ports::LeaderClient;
 use proto_api::rpc::{Rpc, decode_response};
 use proto_internal::raft::v1::{
@@ -80,8 +80,6 @@ pub struct RouterDeps {
     pub cell: CellId,
     /// The node's platform services, such as executors and randomness.
     pub env: Env,
-    /// The wall clock that determines when shifts start and end.
-    pub calendar: Arc<dyn WallClock>,
     /// The handle to the local cell.
     pub handle: CellHandle,
     /// The client for sending requests to the leaders of other cells.
@@ -197,7 +195,7 @@ impl RouterTask {
             self.router.poll(RouterInputs {
                 now_ms,
                 cell_now,
-                wall_ms: deps.calendar.now_ms(),
+                wall_ms: deps.env.clock.now_ms(),
                 state: cell.state(),
                 due,
                 cells: &cells,

@@ -79,6 +79,11 @@ async fn latest_messages(
 ) -> Result<(ConversationSummary, Vec<Message>), Refusal> {
     let conversation = assist.readable(id, call).await?;
     let mut after = conversation.last_sequence.saturating_sub(ITEMS_MAX.into());
+    // After a restore, the numbers jump, and the earlier items are further back.
+    let has_jumped = conversation.last_sequence > service_kit::Era::STEP;
+    if has_jumped && conversation.item_count <= u64::from(ITEMS_MAX) * PAGES_MAX as u64 {
+        after = 0;
+    }
     let mut messages = Vec::new();
     for _ in 0..PAGES_MAX {
         let (_, page) = assist.transcript(id, (after, ITEMS_MAX), call).await?;

@@ -95,7 +95,7 @@ impl Assist {
             conversation_id: conversation_id.to_owned(),
             after_sequence,
             page_size,
-            after_note: u32::MAX.into(),
+            after_note: u64::MAX,
         };
         let mut page = self.context.api.call_as_caller(&request, call).await?;
         let missing = || internal("the response has no conversation");

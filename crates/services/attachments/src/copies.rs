@@ -9,7 +9,7 @@ use futures::stream::FuturesUnordered;
 use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::{RefusalExt as _, message_malformed, refusal};
-use service_kit::{ClusterNode, PeerHandler};
+use service_kit::{ClusterNode, PeerHandler, ServiceContext};
 use types::routing_config::Residency;
 
 use crate::Attachments;
@@ -19,9 +19,11 @@ use crate::stored::peer_request::Operation;
 use crate::stored::{Blobs, File, PeerRequest, ReadChunk, WriteChunk};
 
 pub(crate) const METHOD: &str = "attachments.files";
-/// The number of sites that store each file.
-const SITES: usize = 2;
+/// The number of copies of each file.
+const COPIES: usize = 2;
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a leaving node may take to say whether its files have been copied.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_MS: u64 = 2_000;
 
 /// Returns the refusal for storage that may work again later.
@@ -34,17 +36,44 @@ pub(crate) fn allows(residency: &Residency, site: &str) -> bool {
     residency.is_anywhere() || residency.sites().any(|allowed| allowed.as_str() == site)
 }
 
-/// Returns the number of sites that must store a file, given the nodes that may.
-pub(crate) fn sites_required(nodes: &[ClusterNode]) -> usize {
-    let sites = BTreeSet::from_iter(nodes.iter().map(|node| &node.site));
-    sites.len().clamp(1, SITES)
+/// How a file's copies are spread: over two sites, or over two nodes if only one site may store it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Spread {
+    has_several_sites: bool,
+    copies: usize,
+}
+
+impl Spread {
+    /// Returns the spread that the nodes of a residency allow.
+    pub(crate) fn over(nodes: &[ClusterNode]) -> Self {
+        Self {
+            has_several_sites: nodes.iter().any(|node| node.site != nodes[0].site),
+            copies: nodes.len().clamp(1, COPIES),
+        }
+    }
+
+    /// Returns the site or the node whose failure takes a copy with it.
+    fn place(self, node: &ClusterNode) -> String {
+        match self.has_several_sites {
+            true => node.site.clone(),
+            false => node.name.clone(),
+        }
+    }
+
+    fn places(self, nodes: &[ClusterNode]) -> BTreeSet<String> {
+        nodes.iter().map(|node| self.place(node)).collect()
+    }
+
+    pub(crate) fn is_met_by(self, holders: &[ClusterNode]) -> bool {
+        self.places(holders).len() >= self.copies
+    }
 }
 
 impl Attachments {
-    /// Returns the nodes within a residency.
+    /// Returns the nodes within a residency that are staying in the cluster.
     pub(crate) fn nodes_within(&self, residency: &Residency) -> Vec<ClusterNode> {
         let mut nodes = self.context.cluster.nodes();
-        nodes.retain(|node| allows(residency, &node.site));
+        nodes.retain(|node| allows(residency, &node.site) && !node.is_leaving);
         nodes
     }
 
@@ -58,7 +87,7 @@ impl Attachments {
         kept: &[ClusterNode],
     ) -> Result<Vec<String>, Refusal> {
         let mut candidates = self.nodes_within(residency);
-        let required = sites_required(&candidates);
+        let spread = Spread::over(&candidates);
         candidates.retain(|node| node.is_reachable);
         // The random part spreads the files evenly.
         candidates.sort_by_cached_key(|node| {
@@ -68,23 +97,25 @@ impl Attachments {
             (is_new, node.is_drained, is_remote, random)
         });
         let mut holders = Vec::from_iter(kept.iter().map(|node| node.name.clone()));
-        // The sites that have the file or are receiving it.
-        let mut sites = BTreeSet::from_iter(kept.iter().map(|node| node.site.clone()));
+        // The places that have the file or are receiving it.
+        let mut places = spread.places(kept);
         let mut sending = FuturesUnordered::new();
+        let mut failure = unavailable("too few sites can store the file");
         loop {
-            while sites.len() < required {
-                let next = (candidates.iter()).position(|node| !sites.contains(&node.site));
-                let problem = "too few sites can store the file";
-                let node = candidates.remove(next.ok_or_else(|| unavailable(problem))?);
-                sites.insert(node.site.clone());
+            while places.len() < spread.copies {
+                let is_elsewhere = |node: &ClusterNode| !places.contains(&spread.place(node));
+                let next = candidates.iter().position(is_elsewhere);
+                let node = candidates.remove(next.ok_or_else(|| failure.clone())?);
+                places.insert(spread.place(&node));
                 sending.push(async move { (self.send(&node.name, file, content).await, node) });
             }
             match sending.next().await {
                 Some((Ok(()), node)) => holders.push(node.name),
                 Some((Err(refused), node)) => {
-                    let (node_name, error) = (node.name, refused.message);
-                    tracing::warn!(node = node_name, error, "cannot store an attachment");
-                    sites.remove(&node.site);
+                    places.remove(&spread.place(&node));
+                    let (node, error) = (node.name, refused.message);
+                    tracing::warn!(node, error, "cannot store an attachment");
+                    failure.message = format!("too few sites can store the file: {error}");
                 }
                 None => return Ok(holders),
             }
@@ -178,6 +209,8 @@ impl Attachments {
             Operation::Write(chunk) => self.local.write(chunk).await.map(|()| Bytes::new()),
             Operation::Read(chunk) => self.local.read_chunk(&chunk).await,
             Operation::Remove(blob) => self.local.remove(&blob).await.map(|()| Bytes::new()),
+            Operation::HasHandedOver(_) if self.has_handed_over() => Ok(Bytes::new()),
+            Operation::HasHandedOver(_) => return Err(unavailable("files are still being copied")),
             Operation::Missing(blobs) => {
                 let missing = self.local.missing(blobs.names).await;
                 missing.map(|names| Blobs { names }.encode_to_vec().into())
@@ -185,6 +218,19 @@ impl Attachments {
         };
         result.map_err(|error| unavailable(&error.to_string()))
     }
+}
+
+/// Returns whether the files of the leaving node with this name have enough copies elsewhere, or
+/// `None` if that node cannot be reached.
+pub async fn has_handed_over(context: &ServiceContext, name: &str) -> Option<bool> {
+    let nodes = context.cluster.nodes();
+    nodes
+        .iter()
+        .find(|node| node.name == name && node.is_reachable)?;
+    let operation = Some(Operation::HasHandedOver(true));
+    let request = PeerRequest { operation }.encode_to_vec().into();
+    let answer = context.peers.call(name, METHOD, request, HANDOVER_TIMEOUT);
+    Some(answer.await.is_ok())
 }
 
 #[async_trait::async_trait]

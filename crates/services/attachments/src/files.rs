@@ -17,6 +17,7 @@ use types::ids::AccountId;
 use types::routing_config::Residency;
 
 use crate::content::FileType;
+use crate::copies::Spread;
 use crate::model::{self, IMAGES_OWNER, UNCLAIMED};
 use crate::stored::{File, Grant, Owner};
 use crate::{Attachments, DAY_MS, MIB, MINUTE_MS, content};
@@ -143,16 +144,23 @@ impl Attachments {
         new.blob = model::new_blob(cell, &new, env.random.next_u64());
         // A repeated upload writes the bytes again, which also replaces copies that were lost.
         let mut file = self.reserve(cell, &new, grant.is_anonymous).await?;
-        match file.in_bucket {
-            true => self.bucket.put(&file.blob, bytes).await?,
-            false => {
-                let content = (&bytes, grant.is_anonymous);
-                file.holders = self.replicate(&file, &residency, content, &[]).await?;
+        file.is_unclaimed = grant.is_unclaimed;
+        if file.in_bucket {
+            self.bucket.put(&file.blob, bytes).await?;
+            self.complete(cell, &file).await?;
+            return Ok(new.to_attachment());
+        }
+        let spread = || Spread::over(&self.nodes_within(&residency));
+        for _ in 0..ATTEMPTS_MAX {
+            let (before, content) = (spread(), (&bytes, grant.is_anonymous));
+            file.holders = self.replicate(&file, &residency, content, &[]).await?;
+            self.complete(cell, &file).await?;
+            // The sweep after a join does not see a file that was still incomplete.
+            if spread() == before {
+                return Ok(new.to_attachment());
             }
         }
-        file.is_unclaimed = grant.is_unclaimed;
-        self.complete(cell, &file).await?;
-        Ok(new.to_attachment())
+        Err(conflict())
     }
 
     /// Returns the record of this content, after creating it if the quotas allow that.
@@ -294,7 +302,8 @@ impl Attachments {
     }
 
     fn is_available(&self, file: &File) -> bool {
-        file.is_complete && self.now_ms() < file.expires_wall_ms
+        let clock = &self.context.env.clock;
+        file.is_complete && (clock.now_ms() < file.expires_wall_ms || !clock.may_delete())
     }
 }
 

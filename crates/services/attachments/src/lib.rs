@@ -10,6 +10,7 @@
 //! | `copies`, `local`, `bucket` | The bytes: on other nodes, on this node and in S3. |
 //! | `backup` | The files that a backup copies. |
 //! | `timers`, `sweep` | Retention, deletion of leftover bytes, and repair of lost copies. |
+//! | `health` | The files that have too few copies, and the quota. |
 //!
 //! Invariant: a file's record is committed before its bytes are written, and the name of the bytes
 //! is never reused. Bytes without a record can therefore be deleted at any time.
@@ -21,6 +22,7 @@ mod copies;
 mod files;
 mod grant;
 mod handlers;
+mod health;
 mod kept;
 mod local;
 mod model;
@@ -37,6 +39,9 @@ use requests::methods::Handlers;
 use service_kit::{
     Files, KeptFiles, PeerHandler, PersonalData, Registry, ServiceContext, StoredFiles,
 };
+
+pub use copies::has_handed_over;
+pub use health::METRICS;
 
 /// The service's public API.
 #[allow(missing_docs, clippy::all, reason = "generated code")]
@@ -64,6 +69,7 @@ struct Attachments {
     local: local::LocalFiles,
     bucket: bucket::Bucket,
     transfers: routes::Transfers,
+    health: health::Health,
 }
 
 /// Adds the service to a node.
@@ -77,7 +83,9 @@ fn start(context: &ServiceContext, registry: &mut Registry) -> Arc<Attachments> 
         local: local::LocalFiles::new(context),
         bucket: bucket::Bucket::new(context),
         transfers: routes::Transfers::default(),
+        health: health::Health::new(&registry.metrics),
     });
+    context.problems.add_source(&service);
     let links = &context.links;
     links.files.set(&(service.clone() as Arc<dyn Files>));
     links

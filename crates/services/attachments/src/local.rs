@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -65,9 +66,13 @@ impl Listing {
 pub(crate) struct LocalFiles {
     env: Env,
     dir: PathBuf,
-    quota_bytes: u64,
+    pub(crate) quota_bytes: u64,
     reserved_bytes: u64,
     listing: OnceCell<Mutex<Listing>>,
+    /// The number of files that were found damaged or missing.
+    lost_files: AtomicU64,
+    /// True from the refusal of a file for lack of disk space until there is space again.
+    lacks_disk_space: AtomicBool,
 }
 
 fn size_of_blob(blob: &str) -> io::Result<u64> {
@@ -90,7 +95,30 @@ impl LocalFiles {
             quota_bytes: u64::from(config.attachments.local_quota_mib) * MIB,
             reserved_bytes: (segments_mib + RESERVED_MIB) * MIB,
             listing: OnceCell::new(),
+            lost_files: AtomicU64::new(0),
+            lacks_disk_space: AtomicBool::new(false),
         }
+    }
+
+    /// Returns what the files count against the quota, or 0 before the directory was first listed.
+    pub(crate) fn used_bytes(&self) -> u64 {
+        let listing = self.listing.get();
+        listing.map_or(0, |listing| listing.lock().used_bytes)
+    }
+
+    pub(crate) fn lost_files(&self) -> u64 {
+        self.lost_files.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn lacks_disk_space(&self) -> bool {
+        self.lacks_disk_space.load(Ordering::Relaxed)
+    }
+
+    /// Returns true if a file fits on the disk and leaves the reserve free.
+    pub(crate) async fn check_disk_space(&self, size: u64) -> io::Result<bool> {
+        let fits = self.env.disk.free_space(&self.dir).await? >= self.reserved_bytes + size;
+        self.lacks_disk_space.store(!fits, Ordering::Relaxed);
+        Ok(fits)
     }
 
     async fn listing(&self) -> io::Result<&Mutex<Listing>> {
@@ -165,7 +193,7 @@ impl LocalFiles {
     async fn admit(&self, name: &str, size: u64, is_anonymous: bool) -> io::Result<()> {
         let full = |why: &str| Err(io::Error::new(io::ErrorKind::StorageFull, why));
         self.env.disk.create_dir_all(&self.dir).await?;
-        if self.env.disk.free_space(&self.dir).await? < self.reserved_bytes + size {
+        if !self.check_disk_space(size).await? {
             return full("the remaining disk space is reserved for the log");
         }
         let mut listing = self.listing().await?.lock();
@@ -191,7 +219,9 @@ impl LocalFiles {
             Err(error) if error.kind() == io::ErrorKind::NotFound => error,
             Err(error) => return Err(error),
         };
+        let was_listed = self.listing().await?.lock().names.contains_key(blob);
         self.remove_name(blob).await?;
+        (self.lost_files).fetch_add(was_listed.into(), Ordering::Relaxed);
         Err(error)
     }
 

@@ -144,6 +144,10 @@ impl Cluster {
     fn with(config: config::Config) -> Self {
         let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
         env.clock = Arc::new(clock.clone());
+        Self::on(env, clock, config)
+    }
+
+    fn on(env: platform::Env, clock: ManualClock, config: config::Config) -> Self {
         let (shared, memory) = testing::context(env, config);
         let routing = codec::routing_toml::parse(include_str!("../../../../deploy/routing.toml"));
         let node = |site: &str| ClusterNode {
@@ -162,6 +166,7 @@ impl Cluster {
             (context.node_name, context.site) = (site.to_owned(), site.to_owned());
             (context.cluster, context.peers) = (world.clone(), world.clone());
             context.data_dir = format!("/{site}").into();
+            context.problems = Default::default();
             let mut registry = Registry::default();
             let service = crate::start(&context, &mut registry);
             if site == SITES[0] {
@@ -186,6 +191,21 @@ impl Cluster {
         let account = accounts.get_mut(&AccountId::new(ACCOUNT).unwrap()).unwrap();
         let sites = sites.iter().map(|site| SiteId::new(site).unwrap());
         account.residency = Residency::restricted_to(sites.collect());
+    }
+
+    /// Makes these nodes the cluster's members.
+    fn set_members(&self, names: &[&str]) {
+        let node = |name: &&str| ClusterNode {
+            name: (*name).to_owned(),
+            site: (*name).to_owned(),
+            is_reachable: true,
+            ..ClusterNode::default()
+        };
+        *self.world.nodes.lock() = names.iter().map(node).collect();
+    }
+
+    fn problems(&self, node: usize) -> Vec<String> {
+        self.nodes[node].context.problems.list()
     }
 
     /// Returns the number of files on each node's disk.
@@ -406,6 +426,8 @@ async fn erasure_reaches_a_holder_that_was_down_and_spares_other_owners() {
         conversation_ids: Vec::new(),
     };
     assert_eq!(fra.export(&subject).await.unwrap()[0].1["name"], "a.png");
+    // The first sweep must be over.
+    sleep(Duration::from_secs(1)).await;
     cluster.world.running.lock().remove("iad");
     fra.erase(&subject).await.unwrap();
     assert!(fra.export(&subject).await.unwrap().is_empty());
@@ -417,7 +439,7 @@ async fn erasure_reaches_a_holder_that_was_down_and_spares_other_owners() {
     iad.sweep().await.unwrap();
     assert_eq!(cluster.copies().await, [1, 2, 0]);
     cluster.memory.groups[1].set_quorum(true);
-    sleep(Duration::from_secs(60)).await;
+    sleep(Duration::from_secs(600)).await;
     assert_eq!(cluster.copies().await, [1, 1, 0]);
     iad.get(&owner("bob"), &stored.id).await.unwrap();
 }
@@ -608,4 +630,93 @@ async fn kept_file_outlives_the_retention_until_the_latest_requested_time() {
         sleep(Duration::from_secs(2)).await;
         assert_eq!(node.get(&ann, &id).await.is_ok(), is_kept);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn leaving_node_may_be_removed_only_once_its_files_are_elsewhere() {
+    let cluster = Cluster::start();
+    cluster.set_members(&["fra"]);
+    cluster.put(0).await.unwrap();
+    let has_handed_over = || crate::has_handed_over(&cluster.nodes[2].context, "fra");
+
+    let iad = cluster.world.running.lock().remove("iad").unwrap();
+    cluster.set_members(&["fra", "iad"]);
+    cluster.world.nodes.lock()[0].is_leaving = true;
+    sleep(Duration::from_secs(5)).await;
+    assert_eq!(has_handed_over().await, Some(false));
+    cluster.world.running.lock().insert("iad".to_owned(), iad);
+    sleep(Duration::from_secs(30)).await;
+    assert_eq!(has_handed_over().await, Some(true));
+    assert_eq!(cluster.copies().await[1], 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn join_is_a_problem_at_once_and_until_the_files_have_a_second_copy() {
+    let cluster = Cluster::start();
+    cluster.set_members(&["fra"]);
+    cluster.put(0).await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+    assert!(cluster.problems(0).is_empty());
+
+    let iad = cluster.world.running.lock().remove("iad").unwrap();
+    cluster.set_members(&["fra", "iad"]);
+    assert!(cluster.problems(0)[0].contains("being checked"));
+    sleep(Duration::from_secs(1)).await;
+    assert!(cluster.problems(0)[0].starts_with("1 file has too few copies: too few sites"));
+    cluster.world.running.lock().insert("iad".to_owned(), iad);
+    sleep(Duration::from_secs(5)).await;
+    assert_eq!(cluster.copies().await, [1, 1, 0]);
+    assert!(cluster.problems(0).is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn file_whose_holders_have_all_left_is_reported() {
+    let cluster = Cluster::start();
+    cluster.set_members(&["iad", "sha"]);
+    cluster.put(1).await.unwrap();
+    cluster.set_members(&["fra"]);
+    sleep(Duration::from_secs(1)).await;
+    assert!(cluster.problems(0)[0].starts_with("1 file has too few copies: no copy"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_site_of_a_residency_stores_a_file_on_two_nodes() {
+    let cluster = Cluster::start();
+    cluster.world.nodes.lock()[1].site = "fra".to_owned();
+    cluster.restrict(&["fra"]);
+    cluster.put(0).await.unwrap();
+    assert_eq!(cluster.copies().await, [1, 1, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn quota_is_a_problem_from_80_percent() {
+    let mut config = config::Config::default();
+    config.attachments.local_quota_mib = 1;
+    let (cluster, ann) = (Cluster::with(config), owner("ann"));
+    let text = vec![b'a'; 900 * 1024];
+    cluster.nodes[0].put(&ann, "", text.into()).await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+    assert!(cluster.problems(0)[0].starts_with("the files quota is 87% full"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_file_expires_while_the_date_is_in_doubt() {
+    struct Doubted(ManualClock);
+    impl platform::WallClock for Doubted {
+        fn now_ms(&self) -> u64 {
+            self.0.now_ms()
+        }
+
+        fn certainty(&self) -> platform::Certainty {
+            platform::Certainty::InDoubt
+        }
+    }
+    let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+    env.clock = Arc::new(Doubted(clock.clone()));
+    let cluster = Cluster::on(env, clock, config::Config::default());
+    let stored = cluster.put(0).await.unwrap();
+    cluster.clock.advance_ms(730 * DAY_MS);
+    sleep(Duration::from_secs(5)).await;
+    let read = cluster.nodes[0].get(&owner("ann"), &stored.id).await;
+    assert_eq!(read.unwrap().0, stored);
 }

@@ -1,38 +1,95 @@
-//! Compares this node's files with the records. It deletes the files that have no record, and
-//! restores the other copy of the rest if that was lost. A node without files does nothing.
+//! Compares this node's files with the records. It deletes the files that have no record, and copies
+//! those that have too few copies.
+//!
+//! A node is responsible for the files that it has or should have. The leader of a cell is also
+//! responsible for the files whose holders have all left the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::{StreamExt as _, stream};
 use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
-use service_kit::{Entity, Order, Scan, Stored, Transaction};
-use tokio::time::sleep;
+use requests::errors::message_malformed;
+use service_kit::{ClusterNode, Entity, Order, Scan, Stored, Transaction};
+use tokio::time::{Instant, sleep};
+use types::routing_config::Residency;
 
 use crate::Attachments;
-use crate::copies::{allows, sites_required, unavailable};
+use crate::copies::{Spread, allows};
+use crate::health::{Circumstances, Finding};
 use crate::model::parse_blob;
 use crate::stored::peer_request::Operation;
 use crate::stored::{Blobs, File};
 
-const FIRST_DELAY: Duration = Duration::from_secs(60);
+/// How often a node looks for a change that calls for a sweep.
+const WATCH_INTERVAL: Duration = Duration::from_millis(500);
+/// The time between two sweeps while nothing changes.
 const INTERVAL: Duration = Duration::from_secs(10 * 60);
+/// The delay after a sweep that left work undone. It doubles with each further one.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The files that are copied at the same time. Each is held in memory.
+const COPIES_IN_FLIGHT: usize = 4;
 
 /// The copies that are known to be lost, as pairs of a node and a blob.
 type Lost = BTreeSet<(String, String)>;
 
+/// A file whose record does not name exactly the nodes that should have it.
+struct Repair {
+    found: Stored<File>,
+    residency: Residency,
+    /// The holders that are within the residency and still have the file.
+    kept: Vec<ClusterNode>,
+    /// True if they are too few.
+    is_short: bool,
+}
+
+/// What one pass over the records does.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pass {
+    Count,
+    Repair,
+}
+
+/// The result of one pass.
+#[derive(Default)]
+struct Tally {
+    repairs: u64,
+    short_files: u64,
+    /// Why a repair failed.
+    repair_error: Option<String>,
+    /// Why the files of a cell could not be checked.
+    cell_error: Option<String>,
+}
+
 pub(crate) fn spawn(service: &Arc<Attachments>) {
     let (weak, stop) = (Arc::downgrade(service), service.context.stop.clone());
     let sweeping = async move {
-        sleep(FIRST_DELAY).await;
+        let (mut swept, mut next, mut retry_delay) = (None, Instant::now(), RETRY_DELAY);
         while let Some(service) = weak.upgrade() {
-            if let Err(error) = service.sweep().await {
-                tracing::warn!(%error, "cannot sweep the attachments");
+            let now = Some(service.circumstances());
+            if now != swept {
+                (swept, next, retry_delay) = (now, Instant::now(), RETRY_DELAY);
+            }
+            if Instant::now() >= next {
+                let is_done = service.sweep().await.unwrap_or_else(|error| {
+                    tracing::warn!(%error, "cannot sweep the attachments");
+                    false
+                });
+                next = Instant::now() + if is_done { INTERVAL } else { retry_delay };
+                retry_delay = match is_done {
+                    true => RETRY_DELAY,
+                    false => INTERVAL.min(2 * retry_delay),
+                };
+            }
+            if service.local.lacks_disk_space() {
+                // A disk that does not answer keeps the problem.
+                service.local.check_disk_space(0).await.ok();
             }
             drop(service);
-            sleep(INTERVAL).await;
+            sleep(WATCH_INTERVAL).await;
         }
     };
     let task = async move { stop.run_until_cancelled(sweeping).await };
@@ -41,21 +98,52 @@ pub(crate) fn spawn(service: &Arc<Attachments>) {
 }
 
 impl Attachments {
-    pub(crate) async fn sweep(&self) -> io::Result<()> {
+    /// Sweeps once. Returns true if every file was checked and has enough copies.
+    pub(crate) async fn sweep(&self) -> io::Result<bool> {
         self.local.remove_unfinished().await?;
-        let mut cells = BTreeMap::<u32, BTreeSet<String>>::new();
+        let circumstances = self.circumstances();
+        let mut tally = self.pass(&circumstances, Pass::Count).await?;
+        if tally.repairs > 0 {
+            self.publish(&circumstances, &tally);
+            let repair_error = self.pass(&circumstances, Pass::Repair).await?.repair_error;
+            tally = Tally {
+                repair_error,
+                ..self.pass(&circumstances, Pass::Count).await?
+            };
+        }
+        self.publish(&circumstances, &tally);
+        if let Some(error) = &tally.cell_error {
+            tracing::debug!(error, "cannot check the attachments of a cell");
+        }
+        Ok(tally.repairs == 0 && tally.cell_error.is_none())
+    }
+
+    fn publish(&self, circumstances: &Circumstances, tally: &Tally) {
+        if tally.cell_error.is_none() || tally.short_files > 0 {
+            self.health.publish(Finding {
+                circumstances: circumstances.clone(),
+                short_files: tally.short_files,
+                error: tally.repair_error.clone(),
+            });
+        }
+    }
+
+    async fn pass(&self, circumstances: &Circumstances, pass: Pass) -> io::Result<Tally> {
+        let running = circumstances.cells.iter();
+        let mut cells = BTreeMap::from_iter(running.map(|cell| (*cell, BTreeSet::new())));
         for blob in self.local.blobs().await? {
             if let Some((cell, _)) = parse_blob(&blob) {
                 cells.entry(cell).or_default().insert(blob);
             }
         }
+        let mut tally = Tally::default();
         for (cell, mut unneeded) in cells {
-            match self.sweep_cell(cell, &mut unneeded).await {
+            match self.pass_cell(cell, pass, &mut unneeded, &mut tally).await {
                 Ok(()) => {}
                 // The cell was abandoned with all of its records.
                 Err(refused) if refused.reason() == ErrorReason::ConversationLost => {}
-                Err(Refusal { message, .. }) => {
-                    tracing::warn!(cell, error = message, "cannot sweep a cell's attachments");
+                Err(refused) => {
+                    tally.cell_error = Some(refused.message);
                     continue;
                 }
             }
@@ -63,33 +151,29 @@ impl Attachments {
                 self.local.remove(&blob).await?;
             }
         }
-        Ok(())
+        Ok(tally)
     }
 
-    /// Removes from `unneeded` the files that this node must keep, and repairs those.
-    async fn sweep_cell(&self, cell: u32, unneeded: &mut BTreeSet<String>) -> Result<(), Refusal> {
-        let (own, site) = (&self.context.node_name, &self.context.site);
+    /// Checks the files of one cell, and removes from `unneeded` those that this node must keep.
+    async fn pass_cell(
+        &self,
+        cell: u32,
+        pass: Pass,
+        unneeded: &mut BTreeSet<String>,
+        tally: &mut Tally,
+    ) -> Result<(), Refusal> {
         let mut scan = Scan::prefix(File::KIND, Order::Id, "");
         loop {
             let page = self.context.store.scan::<File>(cell, scan.clone()).await?;
-            let mut held = Vec::new();
-            for file in page.items {
-                let residency = self.residency(&file.value.account)?;
-                let is_allowed = residency.is_none_or(|residency| allows(&residency, site));
-                // A copy outside the residency stays until a repair has replaced it.
-                let is_needed = is_allowed || file.value.holders.contains(own);
-                if is_needed && unneeded.remove(&file.value.blob) && file.value.is_complete {
-                    held.push(file);
+            let repairs = self.inspect(cell, page.items, unneeded).await?;
+            tally.repairs += repairs.len() as u64;
+            tally.short_files += repairs.iter().filter(|repair| repair.is_short).count() as u64;
+            if pass == Pass::Repair {
+                let repairing = stream::iter(repairs).map(|repair| self.repair(cell, repair));
+                let results: Vec<_> = repairing.buffer_unordered(COPIES_IN_FLIGHT).collect().await;
+                if let Some(refused) = results.into_iter().find_map(Result::err) {
+                    tally.repair_error = Some(refused.message);
                 }
-            }
-            let lost = self.lost_copies(&held).await;
-            let mut failures = Vec::new();
-            for file in &held {
-                failures.extend(self.repair(cell, file, &lost).await.err());
-            }
-            if let Some(Refusal { message, .. }) = failures.first() {
-                let files = failures.len();
-                tracing::warn!(files, error = message, "cannot restore attachment copies");
             }
             if page.next_cursor.is_empty() {
                 return Ok(());
@@ -98,8 +182,58 @@ impl Attachments {
         }
     }
 
-    /// Asks the other holders which files they lack, for example after a disk was replaced.
-    async fn lost_copies(&self, files: &[Stored<File>]) -> Lost {
+    /// Returns the repairs that this node is responsible for among `files`, and removes from
+    /// `unneeded` the files that it must keep.
+    async fn inspect(
+        &self,
+        cell: u32,
+        mut files: Vec<Stored<File>>,
+        unneeded: &mut BTreeSet<String>,
+    ) -> Result<Vec<Repair>, Refusal> {
+        let (own, members) = (&self.context.node_name, self.context.cluster.nodes());
+        let replica = self.context.store.replica(cell);
+        let is_leader = replica.is_some_and(|replica| replica.is_leader());
+        files.retain(|Stored { value: file, .. }| {
+            let has_holder = members.iter().any(|node| file.holders.contains(&node.name));
+            let is_orphan = is_leader && !has_holder && !file.in_bucket;
+            unneeded.contains(&file.blob) || file.holders.contains(own) || is_orphan
+        });
+        let lost = self.lost_copies(&files).await?;
+        let mut repairs = Vec::new();
+        for found in files {
+            let file = &found.value;
+            // The residency of a removed account is unknown, so its files stay where they are.
+            let residency = self.residency(&file.account)?.filter(|_| file.is_complete);
+            let Some(residency) = residency else {
+                unneeded.remove(&file.blob);
+                continue;
+            };
+            let mut kept = self.nodes_within(&residency);
+            let spread = Spread::over(&kept);
+            kept.retain(|node| {
+                let copy = (node.name.clone(), file.blob.clone());
+                file.holders.contains(&node.name) && !lost.contains(&copy)
+            });
+            let is_short = !spread.is_met_by(&kept);
+            let needs_repair = is_short || kept.len() != file.holders.len();
+            // A copy outside the residency stays until the copies inside it are confirmed.
+            let is_confirmed = !needs_repair && kept.iter().all(|node| node.is_reachable);
+            if !is_confirmed || allows(&residency, &self.context.site) {
+                unneeded.remove(&file.blob);
+            }
+            repairs.extend(needs_repair.then_some(Repair {
+                found,
+                residency,
+                kept,
+                is_short,
+            }));
+        }
+        Ok(repairs)
+    }
+
+    /// Asks the holders which files they lack, for example after a disk was replaced. A holder that
+    /// is down is asked when it returns.
+    async fn lost_copies(&self, files: &[Stored<File>]) -> Result<Lost, Refusal> {
         let mut lost = Lost::new();
         for node in self.context.cluster.nodes() {
             let theirs = (files.iter()).filter(|file| file.value.holders.contains(&node.name));
@@ -108,37 +242,24 @@ impl Attachments {
                 continue;
             }
             let asked = self.call(&node.name, Operation::Missing(Blobs { names }));
-            let missing = Blobs::decode(asked.await.unwrap_or_default()).unwrap_or_default();
+            let missing = Blobs::decode(asked.await?).map_err(|_| message_malformed())?;
             lost.extend((missing.names.into_iter()).map(|blob| (node.name.clone(), blob)));
         }
-        lost
+        Ok(lost)
     }
 
-    /// Replaces the holders that have left the cluster or the residency, or have lost the file.
-    async fn repair(&self, cell: u32, found: &Stored<File>, lost: &Lost) -> Result<(), Refusal> {
+    /// Replaces the holders that are leaving, have left the cluster or the residency, or have lost the file.
+    async fn repair(&self, cell: u32, repair: Repair) -> Result<(), Refusal> {
+        let (found, kept) = (&repair.found, &repair.kept);
         let mut file = found.value.clone();
-        // The residency of a removed account is unknown, so its files stay where they are.
-        let Some(residency) = self.residency(&file.account)? else {
-            return Ok(());
-        };
-        let mut kept = self.nodes_within(&residency);
-        let required = sites_required(&kept);
-        kept.retain(|node| {
-            let copy = (node.name.clone(), file.blob.clone());
-            file.holders.contains(&node.name) && !lost.contains(&copy)
-        });
-        if !kept.is_empty() && sites_required(&kept) == required {
-            if kept.len() == file.holders.len() {
-                return Ok(());
+        file.holders = match repair.is_short {
+            true => {
+                let bytes = self.fetch(&file).await?;
+                let copying = self.replicate(&file, &repair.residency, (&bytes, false), kept);
+                copying.await?
             }
-            file.holders = kept.into_iter().map(|node| node.name).collect();
-        } else {
-            let bytes = self.local.read(&file.blob, &file.sha256).await;
-            let bytes = bytes.map_err(|error| unavailable(&error.to_string()))?;
-            file.holders = self
-                .replicate(&file, &residency, (&bytes, false), &kept)
-                .await?;
-        }
+            false => kept.iter().map(|node| node.name.clone()).collect(),
+        };
         // Only a restore puts a bucket's file on a disk. The object remains until the file is deleted.
         file.was_in_bucket |= std::mem::take(&mut file.in_bucket);
         let mut writes = Transaction::default();

@@ -65,6 +65,10 @@ impl Timer for Claims {
         Claim::KIND
     }
 
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(0)
+    }
+
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
         let (due, context) = (Stored::<Claim>::decode(due)?, &self.0.context);
         let request = GetConversationRequest {
@@ -99,10 +103,19 @@ impl Timer for Expiry {
         true
     }
 
+    fn deletes(&self, _due: &Record) -> bool {
+        true
+    }
+
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let mut writes = Transaction::default();
-        model::delete(&mut writes, &Stored::decode(due)?, self.0.now_ms());
-        self.0.context.store.commit(group, writes).await.map(drop)
+        let (due, mut writes) = (Stored::<File>::decode(due)?, Transaction::default());
+        model::delete(&mut writes, &due, self.0.now_ms());
+        let committed = self.0.context.store.commit(group, writes).await?;
+        if committed.is_some() && due.value.is_complete {
+            let (blob, expired_wall_ms) = (due.value.blob, due.value.expires_wall_ms);
+            tracing::info!(group, blob, expired_wall_ms, "retention deleted a file");
+        }
+        Ok(())
     }
 }
 
@@ -112,6 +125,10 @@ struct Removals(Arc<Attachments>);
 impl Timer for Removals {
     fn kind(&self) -> &'static str {
         Removal::KIND
+    }
+
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(10 * MINUTE_MS)
     }
 
     fn is_outbound(&self) -> bool {

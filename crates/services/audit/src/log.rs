@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use parking_lot::Mutex;
-use ports::{AuditEvent, AuditLog};
+use ports::{AuditEvent, AuditLog, ProblemSource, Quota};
 use proto_api::v1::ErrorReason;
 use service_kit::{CONTROL_GROUP, ServiceContext, Store, Transaction};
 use telemetry::metrics::{IntCounterVec, MetricDesc, MetricKind, Registry, register};
@@ -99,8 +99,20 @@ impl AuditLog for Log {
 
     fn attachment(&self, event: &AuditEvent) -> Vec<u8> {
         let mut transaction = Transaction::default();
-        transaction.put(&self.factory.entry(event));
+        transaction.put(&self.factory.entry(event)).use_reserve();
         self.store.attachment(event.group, transaction)
+    }
+}
+
+impl ProblemSource for Log {
+    fn quotas(&self) -> Vec<Quota> {
+        vec![Quota {
+            name: "audit_buffer",
+            scope: String::new(),
+            used: self.pending.lock().bytes,
+            limit: PENDING_BYTES_MAX,
+            advice: "at 100%, audit entries are dropped; restore the quorum or raise the record quota",
+        }]
     }
 }
 
@@ -131,6 +143,7 @@ impl Log {
             wake_flusher: Notify::new(),
             dropped,
         });
+        context.problems.add_source(&log);
         let (running, stop) = (log.clone(), context.stop.clone());
         let task = async move {
             tokio::select! {
@@ -244,7 +257,7 @@ impl Log {
             };
             let (transaction, sequences) = batches.entry(group).or_default();
             if sequences.len() < BATCH_MAX {
-                transaction.put(entry);
+                transaction.put(entry).use_reserve();
                 sequences.push(*sequence);
             }
         }

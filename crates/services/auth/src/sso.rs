@@ -186,7 +186,14 @@ async fn admit(
                 transaction.use_reserve();
                 transaction
             }
-            None => users::insert(auth, &user).await?,
+            None => {
+                let mut transaction = users::insert(auth, &user).await?;
+                if role == Role::Admin {
+                    // An operator who signs in for the first time may have come to free space.
+                    transaction.use_reserve();
+                }
+                transaction
+            }
         };
         if let Some(revision) = store.commit(CONTROL_GROUP, transaction).await? {
             return Ok(Stored {

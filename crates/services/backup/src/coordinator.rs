@@ -2,21 +2,22 @@
 
 use std::sync::Arc;
 
-use futures::future::{join_all, try_join_all};
+use futures::future::{join_all, try_join, try_join_all};
 use proto_api::v1::{ErrorReason, Refusal};
 use records::Record;
-use requests::errors::refusal;
+use requests::errors::{field_invalid, refusal};
 use service_kit::{
     CONTROL_GROUP, Entity as _, Order, Registry, Scan, Stored, Timer, Transaction, group_name,
 };
 use types::version::first_release;
 
+use crate::jobs::Target;
 use crate::model::{self, MINUTE_MS, SINGLETON};
 use crate::stored::job_request::Job;
 use crate::stored::{
     CatalogEntry, Inspect, LocatedPart, Manifest, Prune, Schedule, Settings, WritePart,
 };
-use crate::v1::{Backup, BackupSettings, BackupState, Destination, VerificationState};
+use crate::v1::{Backup, BackupSettings, BackupState, CreateBackupRequest, VerificationState};
 use crate::{BackupError, Result, Service};
 
 /// How soon a scheduled backup follows one that failed, or that was in its way.
@@ -43,7 +44,8 @@ impl Timer for Scheduler {
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
         let (service, due) = (&*self.0, Stored::<Schedule>::decode(due)?);
         let interval_ms = service.settings().await?.interval_ms;
-        let (mut writes, delay_ms) = match service.start("", false).await {
+        let (mut writes, delay_ms) = match service.start("", &CreateBackupRequest::default()).await
+        {
             Ok((writes, _)) => (writes, interval_ms),
             Err(refused) if refused.reason() == ErrorReason::WrongState => {
                 (Transaction::default(), interval_ms.min(RETRY_MS))
@@ -122,7 +124,7 @@ impl Service {
     pub(crate) async fn start(
         &self,
         requested_by: &str,
-        full: bool,
+        request: &CreateBackupRequest,
     ) -> Result<(Transaction, String), Refusal> {
         let (settings, catalog) = futures::try_join!(self.settings(), self.whole_catalog())?;
         let cluster_id = self.context.cluster_id.clone();
@@ -130,6 +132,16 @@ impl Service {
             let message =
                 "backups have no destination; set one with `antiphon backup configure --to DIR`";
             return Err(refusal(ErrorReason::WrongState, message));
+        }
+        let of_cells = settings.cells.iter().flat_map(|cell| &cell.destination);
+        let mut destinations = of_cells.chain(&settings.destination);
+        let adopt_url = request.adopt_url.trim_end_matches('/');
+        let adopted = destinations.find(|known| known.url.trim_end_matches('/') == adopt_url);
+        if adopted.is_none() && !request.adopt_url.is_empty() {
+            return Err(field_invalid(
+                "adopt_url",
+                "is not a configured destination",
+            ));
         }
         let mut entries = catalog.iter().map(|it| &it.value);
         if let Some(running) = entries.find(|it| it.is_running() && it.cluster_id == cluster_id) {
@@ -148,7 +160,8 @@ impl Service {
                 ..Backup::default()
             }),
             cluster_id,
-            full,
+            full: request.full,
+            adopt_url: adopted.map(|known| known.url.clone()).unwrap_or_default(),
             ..CatalogEntry::default()
         };
         let mut writes = Transaction::default();
@@ -186,6 +199,9 @@ impl Service {
                 tracing::error!(backup = backup.backup_id, %error, "the backup failed");
                 backup.set_state(BackupState::Failed);
                 backup.error = describe(&error);
+                if let BackupError::Unmarked(url) = error {
+                    backup.unmarked_url = url;
+                }
                 let due_wall_ms = self.now_ms() + RETRY_MS;
                 let next = store.get::<Schedule>(CONTROL_GROUP, SINGLETON).await?;
                 if next.is_some_and(|next| next.value.due_wall_ms > due_wall_ms) {
@@ -218,16 +234,23 @@ impl Service {
         };
         let mut complete = catalog.iter().copied().filter(|it| it.is_complete());
         let parent = complete.next().filter(is_reusable);
-        let write = |group| self.write_group(group, &backup, settings, parent);
+        let write = |target| self.write_group(target, &backup, parent);
         let cells = self.cells();
         if cells.is_empty() {
             return Err(BackupError::Cluster(
                 "the cluster has no running cell yet".to_owned(),
             ));
         }
-        let mut parts = try_join_all(cells.into_iter().map(write)).await?;
+        let mut targets = Vec::new();
+        for cell in cells {
+            targets.push(self.permitted_target(cell, settings, entry).await?);
+        }
+        let control = self
+            .permitted_target(CONTROL_GROUP, settings, entry)
+            .await?;
+        let mut parts = try_join_all(targets.into_iter().map(write)).await?;
         // The control state is captured last, so no cell is ahead of it, as in a running cluster.
-        let control = write(CONTROL_GROUP).await?;
+        let control = write(control).await?;
         parts.push(control.clone());
         let version = self.replicas.cluster_version();
         let manifest = Manifest {
@@ -242,46 +265,50 @@ impl Service {
             cluster_key: bytes::Bytes::new(),
             parts: parts.iter().filter_map(|it| it.part.clone()).collect(),
         };
-        let place = (
-            CONTROL_GROUP,
-            &control.destination.clone().unwrap_or_default(),
-        );
-        self.run_job(control.node(), place, Job::Publish(manifest))
+        self.run_job(control.node(), &control.target(), Job::Publish(manifest))
             .await?;
         Ok(parts)
     }
 
-    async fn write_group(
+    /// Returns a group's marked destination, if the group's data residency permits it.
+    async fn permitted_target(
         &self,
         group: u32,
-        backup: &Backup,
         settings: &BackupSettings,
+        entry: &CatalogEntry,
+    ) -> Result<Target> {
+        let destination = settings.destination_of(group).cloned().unwrap_or_default();
+        let residency = self.replicas.residency(group);
+        match model::residency_problem(group, &residency, &destination) {
+            Some(problem) => Err(BackupError::Cluster(problem)),
+            None => self.marked_target(group, settings, &entry.adopt_url).await,
+        }
+    }
+
+    async fn write_group(
+        &self,
+        target: Target,
+        backup: &Backup,
         parent: Option<&CatalogEntry>,
     ) -> Result<LocatedPart> {
-        let destination = settings.destination_of(group).cloned().unwrap_or_default();
-        if let Some(problem) =
-            model::residency_problem(group, &self.replicas.residency(group), &destination)
-        {
-            return Err(BackupError::Cluster(problem));
-        }
-        let parent = parent.and_then(|parent| parent.part_in(group, &destination));
-        let node = self
-            .choose_writer(group, &destination, parent.map_or("", LocatedPart::node))
-            .await?;
+        let parent = parent.and_then(|parent| parent.part_in(target.group, &target.destination));
+        let previous = parent.map_or("", LocatedPart::node);
+        let node = self.choose_node(&target, previous).await?;
         let job = Job::Write(WritePart {
             backup_id: backup.backup_id.clone(),
             recovery_key_id: backup.recovery_key_id.clone(),
             encrypted: backup.encrypted,
             parent: parent.and_then(|it| it.part.clone()?.index),
         });
-        let mut part = self.run_job(&node, (group, &destination), job).await?;
+        let mut part = self.run_job(&node, &target, job).await?;
         part.summary
             .get_or_insert_default()
             .url
-            .clone_from(&destination.url);
+            .clone_from(&target.destination.url);
         Ok(LocatedPart {
             part: Some(part),
-            destination: Some(destination),
+            destination: Some(target.destination),
+            mark: target.mark,
         })
     }
 
@@ -291,42 +318,34 @@ impl Service {
         groups
     }
 
-    /// Chooses the first candidate among those that have dropped the least of the group's archive.
-    async fn choose_writer(
-        &self,
-        group: u32,
-        destination: &Destination,
-        previous: &str,
-    ) -> Result<String> {
-        let nodes = self.candidates(group, destination, previous)?;
-        let mut best = (u64::MAX, &nodes[0]);
-        for node in &nodes {
-            if best.0 == 0 || nodes.len() == 1 {
-                break;
-            }
-            let asked = self.run_job(node, (group, destination), Job::Inspect(Inspect {}));
-            if let Ok(part) = asked.await
-                && part.dropped_upto < best.0
-            {
-                best = (part.dropped_upto, node);
+    /// Chooses the first candidate that sees the destination's mark, among those that have dropped
+    /// the least of the group's archive.
+    pub(crate) async fn choose_node(&self, target: &Target, previous: &str) -> Result<String> {
+        let mut best: Option<(u64, String)> = None;
+        let mut failure = None;
+        for node in self.candidates(target, previous)? {
+            let job = Job::Inspect(Inspect { marks: false });
+            match self.run_job(&node, target, job).await {
+                Err(error) => failure = failure.or(Some(error)),
+                Ok(seen) if seen.mark != target.mark => {}
+                Ok(seen) if seen.dropped_upto == 0 => return Ok(node),
+                Ok(seen)
+                    if best
+                        .as_ref()
+                        .is_some_and(|best| best.0 <= seen.dropped_upto) => {}
+                Ok(seen) => best = Some((seen.dropped_upto, node)),
             }
         }
-        Ok(best.1.clone())
-    }
-
-    fn choose_node(&self, group: u32, destination: &Destination, previous: &str) -> Result<String> {
-        Ok(self.candidates(group, destination, previous)?.remove(0))
+        let unmarked = || BackupError::Unmarked(target.destination.url.clone());
+        best.map(|(_, node)| node)
+            .ok_or_else(|| failure.unwrap_or_else(unmarked))
     }
 
     /// Returns the nodes that have a replica of the group and may use the destination, or fails if
     /// there are none. The `previous` one is first, because another node's archive files would have
     /// to be uploaded again.
-    fn candidates(
-        &self,
-        group: u32,
-        destination: &Destination,
-        previous: &str,
-    ) -> Result<Vec<String>> {
+    pub(crate) fn candidates(&self, target: &Target, previous: &str) -> Result<Vec<String>> {
+        let (group, destination) = (target.group, &target.destination);
         let (members, mut nodes) = (self.replicas.members(group), self.context.cluster.nodes());
         let (only, name) = (destination.node.as_str(), group_name(group));
         nodes.retain(|node| {
@@ -352,11 +371,21 @@ impl Service {
     }
 
     /// Removes the backups that are no longer retained from the catalog, and then their files.
+    ///
+    /// No complete backup is removed unless every destination is there, or while the retention
+    /// depends on a date that is in doubt.
     async fn prune(&self, through: &str, settings: &BackupSettings) -> Result<()> {
+        let locate = |group| self.locate(group, settings);
+        let of_cells = try_join_all(self.cells().into_iter().map(locate));
+        let places = try_join(locate(CONTROL_GROUP), of_cells).await;
         let (catalog, mut writes) = (self.whole_catalog().await?, Transaction::default());
         let mut own = Vec::from_iter(catalog.iter().map(|it| &it.value));
         own.retain(|it| it.cluster_id == self.context.cluster_id);
-        let kept = model::retained(&own, settings);
+        let mut kept = model::retained(&own, settings, self.now_ms());
+        if places.is_err() || (settings.keep_daily > 0 && !self.context.env.clock.may_delete()) {
+            let complete = own.iter().filter(|entry| entry.is_complete());
+            kept.extend(complete.map(|entry| entry.id()));
+        }
         for expired in catalog
             .iter()
             .map(|it| it.value.id())
@@ -368,59 +397,63 @@ impl Service {
             self.context.store.commit(CONTROL_GROUP, writes).await?;
         }
         own.retain(|it| kept.contains(&it.id()));
+        let (control, cells) = places?;
         // The manifests go first, so that no backup is listed without its parts.
-        self.prune_group(CONTROL_GROUP, (through, &own), settings)
-            .await?;
-        let cells = self.cells().into_iter();
-        let pruned = join_all(cells.map(|cell| self.prune_group(cell, (through, &own), settings)));
+        self.prune_group(control, through, &own).await?;
+        let cells = cells.into_iter();
+        let pruned = join_all(cells.map(|cell| self.prune_group(cell, through, &own)));
         pruned.await.into_iter().collect()
+    }
+
+    /// Returns a node that sees the mark of a group's destination, and that destination.
+    async fn locate(&self, group: u32, settings: &BackupSettings) -> Result<(String, Target)> {
+        let target = self.target(group, settings).await?;
+        if target.mark.is_empty() {
+            let message = format!("{} has never been written to", target.destination.url);
+            return Err(BackupError::Cluster(message));
+        }
+        Ok((self.choose_node(&target, "").await?, target))
     }
 
     async fn prune_group(
         &self,
-        group: u32,
-        (through, kept): (&str, &[&CatalogEntry]),
-        settings: &BackupSettings,
+        (node, target): (String, Target),
+        through: &str,
+        kept: &[&CatalogEntry],
     ) -> Result<()> {
-        let destination = settings.destination_of(group).cloned().unwrap_or_default();
         // Two URLs can name one directory, so parts that were written elsewhere also count.
         let retained = kept.iter().filter_map(|entry| {
-            Some(entry.reference(entry.parts.iter().find(|it| it.group() == group)?))
+            let part = entry.parts.iter().find(|it| it.group() == target.group)?;
+            Some(entry.reference(part))
         });
         let job = Job::Prune(Prune {
             through_backup_id: through.to_owned(),
             retained: retained.collect(),
         });
-        let node = self.choose_node(group, &destination, "")?;
-        self.run_job(&node, (group, &destination), job)
-            .await
-            .map(drop)
+        self.run_job(&node, &target, job).await.map(drop)
     }
 
     /// Reads a backup back, and returns its entry with the result.
     async fn verify(&self, mut entry: CatalogEntry) -> Result<CatalogEntry, Refusal> {
         let reads = entry.parts.iter().map(async |located| {
-            let (group, destination) = (
-                located.group(),
-                located.destination.clone().unwrap_or_default(),
-            );
-            let node = self.choose_node(group, &destination, located.node())?;
-            self.run_job(
-                &node,
-                (group, &destination),
-                Job::Verify(entry.reference(located)),
-            )
-            .await
+            let target = located.target();
+            let node = self.choose_node(&target, located.node()).await?;
+            let job = Job::Verify(entry.reference(located));
+            self.run_job(&node, &target, job).await
         });
         let result = try_join_all(reads).await;
         let backup = entry.backup.get_or_insert_default();
         backup.verified_wall_ms = self.now_ms();
         backup.set_verification(VerificationState::Passed);
         backup.error = model::missing_data_note(entry.parts.iter().flat_map(|it| &it.part));
+        backup.unmarked_url.clear();
         entry.suspect_through.clear();
         if let Err(error) = result {
             backup.set_verification(VerificationState::Failed);
             backup.error = describe(&error);
+            if let BackupError::Unmarked(url) = error {
+                backup.unmarked_url = url;
+            }
             let catalog = self.catalog().await?;
             entry.suspect_through = catalog.first().map(|it| it.value.id()).unwrap_or_default();
         }

@@ -135,7 +135,7 @@ async fn create(
 ) -> Result<v1::CreateBackupResponse, Refusal> {
     let requested_by = &service_kit::principal(call)?.name;
     let rule = || async {
-        let (writes, backup_id) = service.start(requested_by, request.full).await?;
+        let (writes, backup_id) = service.start(requested_by, request).await?;
         Ok((writes, v1::CreateBackupResponse { backup_id }))
     };
     service

@@ -22,7 +22,7 @@ use crate::stored::job_request::Job;
 use crate::stored::job_response::Outcome;
 use crate::stored::{JobRequest, JobResponse, Manifest, Part, PartReference, Prune};
 use crate::v1::Destination;
-use crate::{BackupError, Result, Service};
+use crate::{BackupError, Result, Service, mark};
 
 pub(crate) const METHOD: &str = "backup.job";
 /// How long a request waits for the job's result.
@@ -34,6 +34,14 @@ const SILENCE_MAX: Duration = Duration::from_secs(20);
 const JOBS_MAX: usize = 1_024;
 /// The name under which the cluster key is encrypted in a manifest.
 pub(crate) const CLUSTER_KEY_NAME: &str = "cluster key";
+
+/// A group, and the destination that stores it.
+pub(crate) struct Target {
+    pub(crate) group: u32,
+    pub(crate) destination: Destination,
+    /// The mark that the destination must have.
+    pub(crate) mark: String,
+}
 
 struct RunningJob {
     asked: Instant,
@@ -111,16 +119,12 @@ impl PeerHandler for Service {
 
 impl Service {
     /// Runs a job on a node, which may be this one, and waits for its result.
-    pub(crate) async fn run_job(
-        &self,
-        node: &str,
-        (group, destination): (u32, &Destination),
-        job: Job,
-    ) -> Result<Part> {
+    pub(crate) async fn run_job(&self, node: &str, target: &Target, job: Job) -> Result<Part> {
         let request = JobRequest {
             job_id: self.context.env.random.next_u64(),
-            group,
-            destination: Some(destination.clone()),
+            group: target.group,
+            destination: Some(target.destination.clone()),
+            mark: target.mark.clone(),
             job: Some(job),
         };
         let (request, mut answered) = (Bytes::from(request.encode_to_vec()), Instant::now());
@@ -142,26 +146,47 @@ impl Service {
                 Err(_) => sleep(POLL_TIME / 3).await,
             }
         };
-        let group = group_name(group);
+        let group = group_name(target.group);
         Err(BackupError::Cluster(format!(
             "{group} on {node}: {problem}"
         )))
     }
 
     async fn execute(&self, request: JobRequest) -> Result<Part> {
-        let (group, destination) = (request.group, request.destination.unwrap_or_default());
-        let root = self.open(&destination).await?;
+        let target = Target {
+            group: request.group,
+            destination: request.destination.unwrap_or_default(),
+            mark: request.mark,
+        };
+        let root = self.open(&target.destination).await?;
+        let job = request.job.ok_or_else(message_malformed)?;
+        if matches!(job, Job::Inspect(_)) {
+            return self.execute_in(&root, target.group, job).await;
+        }
+        mark::check(&root, &target).await?;
+        let part = self.execute_in(&root, target.group, job).await?;
+        // The volume may have been unmounted in the meantime.
+        mark::check(&root, &target).await?;
+        Ok(part)
+    }
+
+    async fn execute_in(&self, root: &Storage, group: u32, job: Job) -> Result<Part> {
         let cluster = root.child(&self.context.cluster_id);
         let storage = cluster.child(&group_name(group));
-        match request.job.ok_or_else(message_malformed)? {
+        match job {
             Job::Write(job) => {
                 let objects = self.objects(storage, &job.recovery_key_id, job.encrypted);
                 let part = self.write_part(group, &job, objects.await?).await?;
                 futures::try_join!(cluster.sync(), root.sync())?;
                 return Ok(part);
             }
-            Job::Inspect(_) => {
+            Job::Inspect(job) => {
+                let mark = match job.marks {
+                    true => self.read_or_write_mark(root).await?,
+                    false => mark::read(root).await?,
+                };
                 return Ok(Part {
+                    mark,
                     dropped_upto: self.replicas.dropped_upto(group),
                     ..Part::default()
                 });
@@ -185,7 +210,7 @@ impl Service {
         Ok(Part::default())
     }
 
-    async fn open(&self, destination: &Destination) -> Result<Storage> {
+    pub(crate) async fn open(&self, destination: &Destination) -> Result<Storage> {
         let (name, mut secret) = (&destination.secret, Vec::new());
         if is_bucket(destination) {
             let missing = || BackupError::Cluster(format!("the secret {name} is not set"));

@@ -10,11 +10,13 @@
 //! | `coordinator` | The timers that schedule, run and verify backups. |
 //! | `jobs`, `writer` | The work on the node that writes to a destination. |
 //! | `storage`, `format`, `key` | Directories and buckets, the files in them, and the recovery key. |
+//! | `mark`, `watch` | Recognizing a destination, and the checks between backups. |
 //! | `reader` | Listing, verifying and extracting backups without a cluster. |
 //!
 //! A destination has these files:
 //!
 //! ```text
+//! antiphon-backups.id
 //! CLUSTER_ID/BACKUP_ID.manifest
 //! CLUSTER_ID/GROUP/BACKUP_ID.NUMBER
 //! ```
@@ -27,18 +29,20 @@ mod format;
 mod handlers;
 mod jobs;
 mod key;
+mod mark;
 mod metrics;
 mod model;
 mod reader;
 #[cfg(test)]
 mod service_test;
 mod storage;
+mod watch;
 mod writer;
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
-use bytes::Bytes;
 use ports::SnapshotView;
 use requests::methods::Handlers;
 use service_kit::{PeerHandler, Registry, ServiceContext};
@@ -86,6 +90,12 @@ pub enum BackupError {
     /// The backup, or one of its parts, is not in the given places.
     #[error("{0}")]
     NotFound(String),
+    /// The destination with this URL is not the one that earlier backups were written to.
+    #[error(
+        "the backup destination {0} lacks its mark, so it is probably not mounted or was replaced; \
+         mount it, or accept it as a new destination: antiphon backup create --adopt {0}"
+    )]
+    Unmarked(String),
     /// The cluster cannot do the work now.
     #[error("{0}")]
     Cluster(String),
@@ -103,8 +113,6 @@ type Result<T, E = BackupError> = std::result::Result<T, E>;
 pub struct ReplicaState {
     /// The index of the last log entry that the state contains.
     pub index: u64,
-    /// The metadata of the Raft snapshot.
-    pub meta: Bytes,
     /// The chunks of the Raft snapshot.
     pub chunks: Box<dyn SnapshotView>,
 }
@@ -139,6 +147,8 @@ struct Service {
     replicas: Arc<dyn Replicas>,
     jobs: jobs::Jobs,
     pacer: format::Pacer,
+    /// True while this node does not find the mark of a destination that it may write to.
+    lacks_destination: Arc<AtomicBool>,
 }
 
 impl Service {
@@ -162,10 +172,12 @@ fn start(
         replicas,
         jobs: jobs::Jobs::new(service.clone()),
         pacer: format::Pacer::in_background(&context.env),
+        lacks_destination: Arc::default(),
     });
     let peer_handler: Arc<dyn PeerHandler> = service.clone();
     context.peers.serve(jobs::METHOD, &peer_handler);
-    metrics::register(context, &registry.metrics);
+    metrics::register(&service, &registry.metrics);
+    watch::start(&service);
     coordinator::register(&service, registry);
     registry.methods.add_schema(&v1::SCHEMA);
     let handlers = Handlers::new(&[handlers::declare]);

@@ -1,11 +1,15 @@
 //! The backup metrics, which every node computes from its replica of the catalog when it is scraped.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use prometheus::IntGauge;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
-use service_kit::{ServiceContext, Store};
+use service_kit::{Store, Stored};
 use telemetry::metrics::{MetricDesc, MetricKind, Registry};
 
+use crate::Service;
 use crate::model::{self, SINGLETON};
 use crate::stored::{CatalogEntry, Settings};
 
@@ -23,7 +27,7 @@ const fn gauge(name: &'static str, help: &'static str) -> MetricDesc {
 pub const METRICS: &[MetricDesc] = &[
     gauge(
         "antiphon_backup_last_success_timestamp_seconds",
-        "When the newest complete backup started. Without one, when backups were first configured, or 0.",
+        "When the newest complete backup started. Without one, when backups were first configured, or 0. Times in the future are ignored.",
     ),
     gauge(
         "antiphon_backup_interval_seconds",
@@ -37,24 +41,54 @@ pub const METRICS: &[MetricDesc] = &[
         "antiphon_outbound_paused",
         "1 while channels, webhooks and scheduled backups are paused after a restore.",
     ),
+    gauge(
+        "antiphon_backup_destination_missing",
+        "1 while this node does not find the mark of a backup destination, for example because the volume is not mounted.",
+    ),
 ];
 
 #[derive(Clone)]
 struct Gauges {
     store: Store,
+    env: platform::Env,
+    lacks_destination: Arc<AtomicBool>,
     cluster_id: String,
     /// In the order of [`METRICS`].
     gauges: Vec<IntGauge>,
 }
 
-pub(crate) fn register(context: &ServiceContext, registry: &Registry) {
+pub(crate) fn register(service: &Service, registry: &Registry) {
+    let context = &service.context;
     let new = |desc: &MetricDesc| IntGauge::new(desc.name, desc.help).expect("the name is valid");
     let gauges = Gauges {
         store: context.store.clone(),
+        env: context.env.clone(),
+        lacks_destination: service.lacks_destination.clone(),
         cluster_id: context.cluster_id.clone(),
         gauges: METRICS.iter().map(new).collect(),
     };
     telemetry::metrics::register(registry, &gauges);
+}
+
+/// Returns this cluster's finished backups, oldest first.
+pub(crate) fn finished_backups(store: &Store, cluster_id: &str) -> Vec<Stored<CatalogEntry>> {
+    let mut finished = store
+        .local_control()
+        .all::<CatalogEntry>()
+        .unwrap_or_default();
+    finished.retain(|entry| entry.value.cluster_id == cluster_id && !entry.value.is_running());
+    finished
+}
+
+/// Says why the newest backups cannot be relied on, if they cannot.
+pub(crate) fn failure(finished: &[Stored<CatalogEntry>]) -> Option<String> {
+    let error = finished.last()?.value.facts().error.clone();
+    if !error.is_empty() {
+        return Some(format!("the newest backup failed: {error}"));
+    }
+    let entries = Vec::from_iter(finished.iter().map(|entry| &entry.value));
+    let is_damaged = !model::unresolved_damage(&entries).is_empty();
+    is_damaged.then(|| "a backup has failed its verification".to_owned())
 }
 
 impl Collector for Gauges {
@@ -66,18 +100,19 @@ impl Collector for Gauges {
         let records = self.store.local_control();
         let stored = records.get::<Settings>(SINGLETON).ok().flatten();
         let stored = stored.map(|it| it.value).unwrap_or_default();
-        let mut finished = records.all::<CatalogEntry>().unwrap_or_default();
-        finished.retain(|it| it.value.cluster_id == self.cluster_id && !it.value.is_running());
-        let success = finished.iter().rfind(|it| it.value.is_complete());
-        let newest = finished.last().map(|it| it.value.facts());
-        let damaged =
-            model::unresolved_damage(&Vec::from_iter(finished.iter().map(|it| &it.value)));
-        let has_failed = newest.is_some_and(|it| !it.error.is_empty()) || !damaged.is_empty();
+        let finished = finished_backups(&self.store, &self.cluster_id);
+        let complete = finished.iter().filter(|entry| entry.value.is_complete());
+        let successes = complete.map(|entry| entry.value.facts().started_wall_ms);
+        let now_ms = self.env.clock.now_ms();
+        let success_ms = std::iter::once(stored.since_wall_ms)
+            .chain(successes)
+            .rfind(|wall_ms| !model::is_ahead(*wall_ms, now_ms));
         let values = [
-            success.map_or(stored.since_wall_ms, |it| it.value.facts().started_wall_ms) / 1_000,
+            success_ms.map_or(0, |wall_ms| wall_ms.min(now_ms)) / 1_000,
             stored.settings.map_or(0, |it| it.interval_ms) / 1_000,
-            has_failed.into(),
+            failure(&finished).is_some().into(),
             self.store.is_outbound_paused().into(),
+            self.lacks_destination.load(Ordering::Relaxed).into(),
         ];
         let sample = |(gauge, value): (&IntGauge, u64)| {
             gauge.set(value.cast_signed());

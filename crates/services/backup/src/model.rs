@@ -8,6 +8,7 @@ use requests::validate;
 use service_kit::{ClusterNode, Entity, group_name};
 use types::routing_config::Residency;
 
+use crate::jobs::Target;
 use crate::storage::is_bucket;
 use crate::stored::{
     Barrier, CatalogEntry, CurrentKey, LocatedPart, Part, PartReference, Schedule, Settings,
@@ -25,6 +26,8 @@ const KEEP_LAST_MAX: u32 = 200;
 const KEEP_DAILY_MAX: u32 = 366;
 /// The number of failed backups that the catalog shows.
 const FAILURES_KEPT: usize = 10;
+/// The difference between two nodes' clocks that is not taken for a jump.
+const CLOCK_TOLERANCE_MS: u64 = 5_000;
 const TEXT_BYTES_MAX: usize = 512;
 
 macro_rules! singleton {
@@ -66,12 +69,10 @@ impl Entity for CatalogEntry {
         )
     }
 
+    /// The work is due at once, whatever the clock shows.
     fn due_at_ms(&self) -> u64 {
         let is_verifying = self.facts().verification() == VerificationState::Running;
-        match self.is_running() || is_verifying {
-            true => self.facts().started_wall_ms.max(1),
-            false => 0,
-        }
+        u64::from(self.is_running() || is_verifying)
     }
 }
 
@@ -118,6 +119,15 @@ impl CatalogEntry {
 impl LocatedPart {
     pub(crate) fn group(&self) -> u32 {
         self.part.as_ref().map_or(0, |part| part.group)
+    }
+
+    /// Returns where the part was written.
+    pub(crate) fn target(&self) -> Target {
+        Target {
+            group: self.group(),
+            destination: self.destination.clone().unwrap_or_default(),
+            mark: self.mark.clone(),
+        }
     }
 
     /// Returns the node that wrote the part.
@@ -182,21 +192,48 @@ pub(crate) fn next_id(now_ms: u64, latest: Option<&str>) -> String {
     time.strftime(FORMAT).to_string()
 }
 
+/// Returns true if a stored time is so much later than `latest_ms` that a clock must have jumped.
+pub(crate) fn is_ahead(wall_ms: u64, latest_ms: u64) -> bool {
+    wall_ms > latest_ms.saturating_add(CLOCK_TOLERANCE_MS)
+}
+
+/// Returns the days whose last backup is kept.
+///
+/// These are the days of the latest backups, and also the latest days up to now. The two differ only
+/// if a backup has a wrong date, which therefore cannot take the place of another.
+fn retained_days(catalog: &[&CatalogEntry], count: usize, now_ms: u64) -> BTreeSet<u64> {
+    let complete = catalog.iter().filter(|entry| entry.is_complete());
+    let days = complete.map(|entry| entry.facts().started_wall_ms / DAY_MS);
+    let mut kept = BTreeSet::new();
+    for day in days.clone() {
+        if kept.len() < count {
+            kept.insert(day);
+        }
+    }
+    let past = BTreeSet::from_iter(days.filter(|day| *day <= now_ms / DAY_MS));
+    kept.extend(past.into_iter().rev().take(count));
+    kept
+}
+
 /// Returns the IDs of the backups to keep. `catalog` is ordered from newest to oldest.
 ///
 /// Whatever the settings, these include the newest complete backup that has no error.
-pub(crate) fn retained(catalog: &[&CatalogEntry], settings: &BackupSettings) -> BTreeSet<String> {
+pub(crate) fn retained(
+    catalog: &[&CatalogEntry],
+    settings: &BackupSettings,
+    now_ms: u64,
+) -> BTreeSet<String> {
     let mut kept = unresolved_damage(catalog);
     let is_flawless = |it: &&&CatalogEntry| it.is_complete() && it.facts().error.is_empty();
     kept.extend(catalog.iter().find(is_flawless).map(|it| it.id()));
-    let (mut days, mut complete, mut failed) = (BTreeSet::new(), 0, 0);
+    let mut days = retained_days(catalog, settings.keep_daily as usize, now_ms);
+    let (mut complete, mut failed) = (0, 0);
     for backup in catalog.iter().map(|entry| entry.facts()) {
         let is_kept = match backup.state() {
             BackupState::Complete => {
                 complete += 1;
-                let is_last_of_day = days.insert(backup.started_wall_ms / DAY_MS);
-                complete <= settings.keep_last.max(1)
-                    || (is_last_of_day && days.len() <= settings.keep_daily as usize)
+                let is_last_of_day = days.remove(&(backup.started_wall_ms / DAY_MS));
+                complete <= settings.keep_last.max(1) || is_last_of_day
             }
             BackupState::Failed => {
                 failed += 1;

@@ -200,8 +200,6 @@ impl Manifest {
 pub struct StoredState {
     /// The index of the last log entry that the state contains.
     pub index: u64,
-    /// The metadata of the Raft snapshot.
-    pub meta: Bytes,
     /// The chunks of the Raft snapshot.
     pub chunks: Vec<Bytes>,
 }
@@ -283,7 +281,6 @@ impl StoredBackup {
         Ok(StoredState {
             index: part.summary.as_ref().map_or(0, |summary| summary.log_index),
             chunks: reads.buffered(CONCURRENT_REQUESTS).try_collect().await?,
-            meta: index.snapshot_meta,
         })
     }
 

@@ -20,6 +20,7 @@ use types::ids::{MachineVersion, SiteId};
 use types::routing_config::{Residency, RoutingConfig};
 use types::version::NEWEST_VERSION;
 
+use crate::mark::MARK_FILE;
 use crate::storage::write_file;
 use crate::v1::{BackupState, VerificationState};
 use crate::{BackupError, RecoveryKey, ReplicaState, Replicas, Service, Sources, StoredBackup, v1};
@@ -27,6 +28,7 @@ use crate::{BackupError, RecoveryKey, ReplicaState, Replicas, Service, Sources, 
 const SEGMENT: &str = "archive/1/2027-01-01-0.seg";
 const NODES: [&str; 2] = ["fra-n1", "fra-n2"];
 const HOUR_MS: u64 = 3_600_000;
+const YEAR_MS: u64 = 365 * 24 * HOUR_MS;
 
 /// The replicas and the attachments.
 #[derive(Default)]
@@ -73,11 +75,7 @@ impl Replicas for World {
             sleep(Duration::from_secs(1)).await;
         }
         let chunks = Box::new(Chunks(vec![format!("secret of {group}").into()]));
-        Ok(ReplicaState {
-            index: 7,
-            meta: "meta".into(),
-            chunks,
-        })
+        Ok(ReplicaState { index: 7, chunks })
     }
 }
 
@@ -245,7 +243,7 @@ impl Fixture {
     async fn start(&self) -> Result<(), ErrorReason> {
         self.call(v1::CreateBackupRequest {
             request_id: self.id(),
-            full: false,
+            ..Default::default()
         })
         .await
         .map(drop)
@@ -294,7 +292,7 @@ impl Fixture {
         self.disk
             .paths()
             .into_iter()
-            .filter(|it| it.starts_with("/backups"))
+            .filter(|path| path.starts_with("/backups") && !path.ends_with(MARK_FILE))
             .collect()
     }
 
@@ -303,6 +301,35 @@ impl Fixture {
         write_file(&self.context.env, &path, offset, bytes.to_vec().into())
             .await
             .unwrap();
+    }
+
+    /// Moves every file from one directory to another, like mounting its volume elsewhere.
+    async fn move_files(&self, from: &str, to: &str) {
+        let env = &self.context.env;
+        for path in self.disk.paths() {
+            let Ok(relative) = path.strip_prefix(from) else {
+                continue;
+            };
+            let (moved, content) = (Path::new(to).join(relative), self.disk.content(&path));
+            env.disk
+                .create_dir_all(moved.parent().unwrap())
+                .await
+                .unwrap();
+            write_file(env, &moved, 0, content.unwrap().into())
+                .await
+                .unwrap();
+            env.disk.remove(&path).await.unwrap();
+        }
+    }
+
+    async fn adopt(&self, url: &str) -> Result<v1::Backup, ErrorReason> {
+        let request = v1::CreateBackupRequest {
+            request_id: self.id(),
+            full: false,
+            adopt_url: url.to_owned(),
+        };
+        self.call(request).await?;
+        Ok(self.list().await.remove(0))
     }
 
     fn has_sample(&self, sample: &str) -> bool {
@@ -479,6 +506,9 @@ async fn full_destination_and_lost_data_raise_the_alert() {
         .faults(|faults| faults.read_only_dir = Some("backups"));
     assert_eq!(node.back_up().await.state(), BackupState::Failed);
     assert!(node.has_sample("antiphon_backup_failed 1"));
+    tokio::time::sleep(std::time::Duration::from_secs(4)).await;
+    let problems = node.context.problems.list().join("\n");
+    assert!(problems.contains("the newest backup failed"), "{problems}");
     node.disk.faults(|faults| faults.read_only_dir = None);
     node.append_to_archive(0, b"archived").await;
     node.back_up().await;
@@ -698,4 +728,164 @@ async fn manifest_whose_parts_were_deleted_is_not_listed_as_complete() {
         }
         assert_eq!(state(node.sources().await).await, BackupState::Failed);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn unmounted_destination_fails_backups_and_loses_none() {
+    let node = Fixture::with(v1::BackupSettings {
+        keep_last: 1,
+        ..settings()
+    })
+    .await;
+    let real = node.back_up().await.backup_id;
+    node.move_files("/backups", "/unmounted").await;
+    node.list().await;
+    assert!(node.context.problems.list()[0].contains("/backups lacks its mark"));
+    assert!(node.has_sample("antiphon_backup_destination_missing 1"));
+
+    for _ in 0..12 {
+        let failed = node.back_up().await;
+        assert_eq!(failed.state(), BackupState::Failed);
+        assert_eq!(failed.unmarked_url, "/backups");
+    }
+    node.verify("").await;
+    let oldest = node.list().await.pop().unwrap();
+    assert_eq!(oldest.backup_id, real);
+    assert_eq!(oldest.verification(), VerificationState::Failed);
+    assert!(
+        !node
+            .disk
+            .paths()
+            .iter()
+            .any(|path| path.starts_with("/backups"))
+    );
+
+    node.move_files("/unmounted", "/backups").await;
+    node.verify("").await;
+    let oldest = node.list().await.pop().unwrap();
+    assert_eq!(oldest.verification(), VerificationState::Passed);
+    assert_eq!(destination_problems(&node.context), 0);
+    assert!(node.has_sample("antiphon_backup_destination_missing 0"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn replaced_destination_is_used_only_once_it_is_adopted() {
+    let node = Fixture::with(settings()).await;
+    node.back_up().await;
+    node.move_files("/backups", "/old").await;
+    assert_eq!(node.adopt("/other").await, Err(ErrorReason::FieldInvalid));
+    let adopted = node.adopt("/backups").await.unwrap();
+    assert_eq!(adopted.state(), BackupState::Complete);
+    node.read(node.key()).await.unwrap();
+    assert_eq!(node.back_up().await.state(), BackupState::Complete);
+    assert!(node.context.problems.list().is_empty());
+
+    // The old volume has a mark, but no longer the right one.
+    node.move_files("/backups", "/new").await;
+    node.move_files("/old", "/backups").await;
+    assert_eq!(node.back_up().await.unmarked_url, "/backups");
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_that_lacks_a_shared_destination_reports_it_and_never_writes() {
+    let network = Arc::<Network>::default();
+    let node = Fixture::adjusted(|it| (it.cluster, it.peers) = (network.clone(), network));
+    let (mut other, own_disk) = (node.context.clone(), MemoryDisk::default());
+    other.node_name = NODES[1].to_owned();
+    other.problems = ports::Problems::default();
+    other.env.disk = Arc::new(own_disk.clone());
+    crate::register(&other, &mut Registry::default(), Arc::<World>::default());
+    let mut shared = settings();
+    shared.destination.get_or_insert_default().shared = true;
+    node.configure(shared).await.unwrap();
+    node.lead();
+    // The other node would be the better writer.
+    *node.world.dropped_upto.lock() = 9;
+    for backup in [node.back_up().await, node.adopt("/backups").await.unwrap()] {
+        assert_eq!(backup.parts[0].node, NODES[0]);
+    }
+    assert!(own_disk.paths().is_empty());
+    assert_eq!(destination_problems(&other), 1);
+    assert_eq!(destination_problems(&node.context), 0);
+}
+
+/// Counts a node's problems other than that of a failed backup, which lasts until the next one.
+fn destination_problems(context: &ServiceContext) -> usize {
+    let problems = context.problems.list();
+    let is_about_a_backup = |problem: &&String| problem.starts_with("the newest backup failed");
+    problems.len() - problems.iter().filter(is_about_a_backup).count()
+}
+
+#[tokio::test(start_paused = true)]
+async fn backup_from_the_future_neither_postpones_the_next_nor_hides_its_age() {
+    let node = Fixture::new();
+    let now_ms = node.service.now_ms();
+    let scheduled = v1::BackupSettings {
+        interval_ms: HOUR_MS,
+        ..settings()
+    };
+    node.configure(scheduled).await.unwrap();
+    node.lead();
+    node.clock.advance_ms(2 * YEAR_MS);
+    let future = node.list().await.remove(0);
+
+    node.clock.set_ms(now_ms + 60_000);
+    let success = "antiphon_backup_last_success_timestamp_seconds";
+    assert!(node.has_sample(&format!("{success} {}", now_ms / 1_000)));
+    assert_eq!(node.list().await[0].started_wall_ms, now_ms + 60_000);
+    assert!(node.has_sample(&format!("{success} {}", now_ms / 1_000 + 60)));
+    node.verify(&future.backup_id).await;
+    assert_eq!(
+        node.list().await[1].verification(),
+        VerificationState::Passed
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn backup_with_a_wrong_date_displaces_no_daily_backup() {
+    let node = Fixture::with(v1::BackupSettings {
+        keep_last: 1,
+        keep_daily: 3,
+        ..settings()
+    })
+    .await;
+    let first = node.back_up().await;
+    node.clock.advance_ms(24 * HOUR_MS);
+    node.back_up().await;
+    let now_ms = node.service.now_ms();
+    node.clock.advance_ms(2 * YEAR_MS);
+    node.back_up().await;
+    node.clock.set_ms(now_ms + 24 * HOUR_MS);
+    node.back_up().await;
+    assert!(node.list().await.contains(&first));
+}
+
+/// A clock whose date is in doubt.
+struct Doubted(ManualClock);
+
+impl platform::WallClock for Doubted {
+    fn now_ms(&self) -> u64 {
+        self.0.now_ms()
+    }
+
+    fn certainty(&self) -> platform::Certainty {
+        platform::Certainty::InDoubt
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn daily_retention_waits_while_the_date_is_in_doubt() {
+    let clock = ManualClock::default();
+    let node = Fixture::adjusted(|it| it.env.clock = Arc::new(Doubted(clock.clone())));
+    let daily = v1::BackupSettings {
+        keep_last: 1,
+        keep_daily: 1,
+        ..settings()
+    };
+    node.configure(daily).await.unwrap();
+    node.lead();
+    node.back_up().await;
+    clock.advance_ms(2 * YEAR_MS);
+    node.back_up().await;
+    assert_eq!(node.list().await.len(), 2);
 }

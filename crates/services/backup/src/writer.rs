@@ -74,10 +74,7 @@ impl PartWriter<'_> {
         let records = self.catch_up().await?;
         let state = self.service.replicas.export(self.group).await?;
         let (records, mut chunks) = (Snapshot(records.records()), state.chunks);
-        let mut index = PartIndex {
-            snapshot_meta: state.meta,
-            ..PartIndex::default()
-        };
+        let mut index = PartIndex::default();
         loop {
             let step = move || (chunks.next_chunk(), chunks);
             let (Some(chunk), rest) = self.objects.pacer.run(step).await else {
@@ -106,6 +103,7 @@ impl PartWriter<'_> {
                 files: index.files.len() as u64,
             }),
             missing_files,
+            mark: String::new(),
             dropped_upto: self.service.replicas.dropped_upto(self.group),
         })
     }

@@ -96,6 +96,10 @@ impl Timer for Service {
         Wakeup::KIND
     }
 
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(RECHECK_MS)
+    }
+
     async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
         use ErrorReason::{ConversationLost, ConversationNotFound};
         let wakeup = Stored::<Wakeup>::decode(due)?;

@@ -178,6 +178,10 @@ impl Timer for Sweeper {
         Sweep::KIND
     }
 
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(SWEEP_INTERVAL_MS)
+    }
+
     async fn fire(&self, _group: u32, due: &Record) -> Result<(), Refusal> {
         let read = Stored::<Sweep>::decode(due)?;
         let is_needed = self.sweep().await? || has_any_bot(&self.0);

@@ -126,8 +126,6 @@ impl Worker for Lifecycle {
             self.end(&mut callback, entry.wall_ms);
         }
         writes.require_unchanged(&read).overwrite(&callback);
-        // A full store must not stall the worker, which only replaces records.
-        writes.use_reserve();
         Ok(())
     }
 }
@@ -138,6 +136,10 @@ impl Worker for Lifecycle {
 impl Timer for Lifecycle {
     fn kind(&self) -> &'static str {
         Callback::KIND
+    }
+
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(DAY_MS)
     }
 
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {

@@ -74,6 +74,10 @@ pub(crate) struct World {
     pub(crate) people: Mutex<Vec<Vec<Address>>>,
     /// The engine's answers to the next requests that open a conversation, last first.
     pub(crate) refusals: Mutex<Vec<Refusal>>,
+    /// The engine's answer to every request that would start a conversation.
+    pub(crate) queue_refusal: Mutex<Option<Refusal>>,
+    /// The answer to every request to store a file.
+    pub(crate) file_refusal: Mutex<Option<Refusal>>,
     pub(crate) skipped_ms: Mutex<u64>,
     config: Arc<RoutingConfig>,
     peers: [PeerHandlers; 2],
@@ -110,6 +114,7 @@ impl service_kit::ClusterView for World {
             public_url: format!("https://{site}.example.com"),
             is_reachable: true,
             is_drained: false,
+            is_leaving: false,
         };
         SITES.map(node).to_vec()
     }
@@ -139,6 +144,7 @@ impl service_kit::Files for World {
     }
 
     async fn put(&self, _: &Address, name: &str, _: Bytes) -> Result<api::Attachment, Refusal> {
+        self.file_refusal.lock().clone().map_or(Ok(()), Err)?;
         if name.starts_with("slow") {
             wait(1).await;
         }
@@ -382,7 +388,7 @@ impl World {
         } else {
             let txn = codec::records::decode_txn(&call.attached_txn).unwrap();
             let result = self.memory.get().unwrap().commit(cell, txn).await?;
-            result.map_err(|_| crate::service::conflict())?;
+            result.map_err(|error| requests::record_calls::txn_refusal(&error))?;
         }
         Ok(())
     }
@@ -393,6 +399,10 @@ impl World {
         call: &ForwardCall,
     ) -> Result<api::OpenResponse, Refusal> {
         self.refusals.lock().pop().map_or(Ok(()), Err)?;
+        let is_theirs = |known: &Conversation| known.summary.customer == request.customer;
+        if !self.conversations.lock().iter().any(is_theirs) {
+            self.queue_refusal.lock().clone().map_or(Ok(()), Err)?;
+        }
         requests::validate::text_or_empty(&request.text)?;
         let cell = service_kit::ClusterView::cell_for_customer(self, &request.account, "")?;
         self.attach(cell, call).await?;
@@ -558,12 +568,18 @@ pub(crate) async fn wait(seconds: u64) {
 impl Fixture {
     /// Starts with [`CHAT`], which falls back to [`MAIL`] and then to [`WEB`].
     pub(crate) async fn start() -> Self {
+        Self::with(config::Config::default()).await
+    }
+
+    pub(crate) async fn with(config: config::Config) -> Self {
         let world = Arc::new(World {
             memory: Default::default(),
             providers: Mutex::default(),
             conversations: Mutex::default(),
             people: Mutex::default(),
             refusals: Mutex::default(),
+            queue_refusal: Mutex::default(),
+            file_refusal: Mutex::default(),
             skipped_ms: Mutex::default(),
             config: Arc::new(codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap()),
             peers: Default::default(),
@@ -573,7 +589,7 @@ impl Fixture {
             clock: world.clone(),
             ..platform::memory::env(1)
         };
-        let (base, memory) = testing::context(env, config::Config::default());
+        let (base, memory) = testing::context(env, config);
         world.memory.set(memory).ok();
         let dispatcher = testing::serve_api(&base, Handlers::new(&[engine]), world.clone());
         let [(context, first), (_, second)] = [0, 1].map(|index| {

@@ -1,5 +1,7 @@
 //! Stores a provider's events: messages in their conversations, and the rest as records.
 //!
+//! A message or a file that is refused for now goes to `held`, so that it blocks nothing.
+//!
 //! Invariant: a message commits in the same log entry as the record that deduplicates it, unless
 //! its cell had no leader. Then the engine's request ID deduplicates it.
 
@@ -13,10 +15,11 @@ use proto_api::rpc::Rpc;
 use proto_api::v1::{Attachment, ErrorReason, OpenRequest, Refusal, SendRequest};
 use requests::limits::SHORT_BYTES_MAX;
 use requests::{normalize, validate};
-use service_kit::{Address, Transaction};
+use service_kit::{Address, Headroom, Transaction};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::compose::{self, Part, truncate};
+use crate::held::LateFile;
 use crate::model::{hash, identity, identity_id};
 use crate::relay::from_refusal;
 use crate::service::{Service, locate};
@@ -31,22 +34,57 @@ const FILES_MAX: usize = 50;
 /// The time for downloading all files of one message.
 const DOWNLOADS_TIMEOUT: Duration = Duration::from_secs(30);
 const DOWNLOAD_ATTEMPTS: u32 = 3;
-const THREAD_BYTES_MAX: usize = 4 * 1024;
+pub(crate) const THREAD_BYTES_MAX: usize = 4 * 1024;
+pub(crate) const NOT_DOWNLOADED: &str = "the provider does not return a file";
 
 /// An inbound message, and where it goes.
-struct Arrival<'a> {
+pub(crate) struct Arrival<'a> {
     /// The same value for every redelivery.
-    id: String,
-    message: &'a InboundMessage,
-    sender: Address,
+    pub(crate) id: String,
+    pub(crate) message: &'a InboundMessage,
+    pub(crate) sender: Address,
+    /// True if it only brings a file of an earlier message, and so is no news from the sender.
+    pub(crate) is_late_file: bool,
     /// The conversation that the message joins if it is still open.
     joins: Option<Routing>,
     /// True if the sender is a verified identity of the conversation's customer.
     is_verified: bool,
+    /// True if the message continues an open conversation.
+    is_follow_up: bool,
+}
+
+/// Why a file is not part of its message.
+pub(crate) enum FileFailure {
+    /// It will never be accepted.
+    Refused(String),
+    /// It cannot be stored at the moment. The reason may be unknown.
+    NotStored(Option<String>),
+    /// The provider did not return it.
+    NotDownloaded,
+}
+
+impl From<Refusal> for FileFailure {
+    fn from(refused: Refusal) -> Self {
+        match from_refusal(refused) {
+            ProviderError::Refused(reason) => Self::Refused(reason),
+            other => Self::NotStored(Some(other.to_string())),
+        }
+    }
+}
+
+/// Returns a file's name as a remark shows it.
+pub(crate) fn shown_name(name: &str) -> String {
+    truncate(name, SHORT_BYTES_MAX).replace(char::is_control, " ")
+}
+
+/// Returns the remark about a file that will never be stored.
+pub(crate) fn refusal_remark(name: &str, reason: &str) -> String {
+    let (name, reason) = (shown_name(name), truncate(reason, 256));
+    format!("The file {name} was not accepted: {reason}")
 }
 
 impl Arrival<'_> {
-    fn owner(&self) -> Address {
+    pub(crate) fn owner(&self) -> Address {
         self.joins
             .as_ref()
             .map_or_else(|| self.sender.clone(), Routing::owner)
@@ -54,28 +92,23 @@ impl Arrival<'_> {
 }
 
 /// Returns true if repeating the call can never succeed.
-fn is_permanent(refused: &Refusal) -> bool {
+pub(crate) fn is_permanent(refused: &Refusal) -> bool {
     use ErrorReason as R;
     let is_about_the_message = matches!(
         refused.reason(),
         R::AccountNotFound
             | R::ConversationClosed
-            | R::ConversationFull
             | R::FieldInvalid
             | R::MessageEmpty
             | R::MessageMalformed
             | R::MessageTooLarge
             | R::NotAllowed
-            | R::QueueClosed
-            | R::QueueNotFound
             | R::WrongState
     );
-    // A quarantine lasts until a supervisor ends it, and would block a whole mailbox until then.
-    (is_about_the_message && refused.retry_after_ms == 0)
-        || refused.reason() == R::StateMachineFault
+    is_about_the_message && refused.retry_after_ms == 0
 }
 
-fn has_no_leader(refused: &Refusal) -> bool {
+pub(crate) fn has_no_leader(refused: &Refusal) -> bool {
     use ErrorReason as R;
     matches!(
         refused.reason(),
@@ -91,7 +124,7 @@ fn has_ended(refused: &Refusal) -> bool {
     )
 }
 
-fn as_rejected(message: &InboundMessage, reason: &str) -> Rejected {
+pub(crate) fn as_rejected(message: &InboundMessage, reason: &str) -> Rejected {
     Rejected {
         sender: message.sender.clone(),
         reason: reason.to_owned(),
@@ -129,10 +162,12 @@ impl Service {
         let results = futures::stream::iter(lanes)
             .map(|lane| self.accept_lane(account, lane))
             .buffer_unordered(SENDERS_IN_FLIGHT);
-        results.collect::<Vec<_>>().await.into_iter().collect()
+        let result: Result<(), Refusal> = results.collect::<Vec<_>>().await.into_iter().collect();
+        self.note_inbound_result(account, &result);
+        result
     }
 
-    /// Stores events in order. A message that fails holds back the later ones.
+    /// Stores events in order. A message that can be neither stored nor held stops the later ones.
     async fn accept_lane(&self, account: &str, events: Vec<Event>) -> Result<(), Refusal> {
         let mut result = Ok(());
         for event in &events {
@@ -174,22 +209,11 @@ impl Service {
         message: &InboundMessage,
     ) -> Result<&'static str, Refusal> {
         validate::customer_id(&sender.customer)?;
-        for cell in self.cells_of(&sender)? {
-            if self.get_available::<Seen>(cell, id).await?.is_some() {
-                return Ok("duplicate");
-            }
+        let (is_seen, ahead) = futures::join!(self.is_seen(id, &sender), self.first_held(&sender));
+        if is_seen? || (ahead.is_some() && self.is_held(id, &sender.account).await?) {
+            return Ok("duplicate");
         }
-        let (joins, is_verified) = self.destination(&sender, message).await?;
-        let arrival = Arrival {
-            id: id.to_owned(),
-            message,
-            sender,
-            joins,
-            is_verified,
-        };
-        if message.is_automatic && arrival.joins.as_ref().is_none_or(|it| it.is_closed) {
-            return Err(automatic_refusal());
-        }
+        let arrival = self.arrival(id, sender, message).await?;
         let (files, mut remarks) = self.store_files(&arrival).await?;
         if !self.is_own_route(&arrival) {
             remarks.push(format!("Sent from {}", arrival.sender.customer));
@@ -205,32 +229,85 @@ impl Service {
             self.reject(&arrival.sender.account, id, &rejected).await?;
         }
         let parts = compose::parts(&message.text, &message.quoted, &remarks, &files);
-        let (last, home) = (parts.len() - 1, self.cell_of(&arrival.sender)?);
+        let reason = match ahead {
+            Some(earlier) => earlier.reason,
+            None => match self.store_parts(&arrival, parts.clone()).await {
+                Ok(()) => return Ok("accepted"),
+                Err(refused) if is_permanent(&refused) => return Err(refused),
+                Err(refused) => refused.message,
+            },
+        };
+        self.hold_message(&arrival, &parts, &reason).await?;
+        Ok("held")
+    }
+
+    /// Returns true if the message with this ID is in a conversation.
+    pub(crate) async fn is_seen(&self, id: &str, sender: &Address) -> Result<bool, Refusal> {
+        for cell in self.cells_of(sender)? {
+            if self.get_available::<Seen>(cell, id).await?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Finds out where a message goes.
+    pub(crate) async fn arrival<'a>(
+        &self,
+        id: &str,
+        sender: Address,
+        message: &'a InboundMessage,
+    ) -> Result<Arrival<'a>, Refusal> {
+        let (joins, is_verified, has_own) = self.destination(&sender, message).await?;
+        let joins_open = joins.as_ref().is_some_and(|routing| !routing.is_closed);
+        if message.is_automatic && !joins_open {
+            return Err(automatic_refusal());
+        }
+        Ok(Arrival {
+            id: id.to_owned(),
+            message,
+            sender,
+            is_late_file: false,
+            joins,
+            is_verified,
+            is_follow_up: joins_open || has_own,
+        })
+    }
+
+    /// Sends a message's parts to the engine. A repeat after a failure adds only the missing ones.
+    pub(crate) async fn store_parts(
+        &self,
+        arrival: &Arrival<'_>,
+        parts: Vec<Part>,
+    ) -> Result<(), Refusal> {
+        let last = parts.len().saturating_sub(1);
+        let home = self.cell_of(&arrival.sender)?;
         let mut cell = home;
         for (index, part) in parts.into_iter().enumerate() {
             cell = self
-                .store_part(&arrival, part, (index, index == last))
+                .store_part(arrival, part, (index, index == last))
                 .await?;
         }
         if cell != home {
             // A redelivery is recognized in the sender's cell, even after the alias has ended.
             let mut writes = Transaction::default();
             writes.put(&Seen {
-                id: arrival.id,
+                id: arrival.id.clone(),
                 wall_ms: self.now_ms(),
             });
             self.commit(home, writes).await?;
         }
-        Ok("accepted")
+        Ok(())
     }
 
     /// Returns the conversation that a message belongs to, if it is not simply the sender's own,
-    /// and whether the sender is a verified identity of its customer.
+    /// whether the sender is a verified identity of its customer, and whether the message goes to
+    /// an open conversation of the sender's own.
     async fn destination(
         &self,
         sender: &Address,
         message: &InboundMessage,
-    ) -> Result<(Option<Routing>, bool), Refusal> {
+    ) -> Result<(Option<Routing>, bool, bool), Refusal> {
         let tokens = message.reply_tokens.iter().take(8);
         let mut genuine =
             tokens.filter_map(|token| tokens::replied_to(&self.context, &sender.account, token));
@@ -242,24 +319,24 @@ impl Service {
             |routing: &Routing| routing.aliases.iter().any(|it| it.identity() == *sender);
         if let Some(open) = answered.as_ref().filter(|it| !it.is_closed) {
             if self.is_unlinked(open, sender).await? {
-                return Ok((None, false));
+                return Ok((None, false, false));
             }
-            return Ok((Some(open.clone()), is_verified(open)));
+            return Ok((Some(open.clone()), is_verified(open), false));
         }
         let (own, aliased) =
             futures::try_join!(self.open_routing(sender), self.aliased_routing(sender))?;
         if let Some(own) = own {
-            return Ok((message.is_automatic.then_some(own), false));
+            return Ok((message.is_automatic.then_some(own), false, true));
         }
         if let Some(found) = aliased.or(answered) {
             // If the profile is unavailable, a new conversation is better than a delayed message.
             if self.is_unlinked(&found, sender).await.unwrap_or(true) {
-                return Ok((None, false));
+                return Ok((None, false, false));
             }
             let is_verified = is_verified(&found);
-            return Ok((Some(found), is_verified));
+            return Ok((Some(found), is_verified, false));
         }
-        Ok((self.interrupted_routing(sender).await, true))
+        Ok((self.interrupted_routing(sender).await, true, false))
     }
 
     /// Returns false if the sender only holds a reply token, like the recipient of a forwarded mail.
@@ -273,24 +350,34 @@ impl Service {
                 .is_none_or(|routing| routing.knows(&route))
     }
 
-    /// Returns the stored files, and a remark for each one that was refused.
+    /// Returns the stored files, and a remark for each other one. Holds those that can follow.
     async fn store_files(
         &self,
         arrival: &Arrival<'_>,
     ) -> Result<(Vec<Attachment>, Vec<String>), Refusal> {
         let (mut stored, mut remarks) = (Vec::new(), Vec::new());
         let (files, deadline) = (&arrival.message.files, Instant::now() + DOWNLOADS_TIMEOUT);
-        for file in files.iter().take(FILES_MAX) {
-            match self.store_file(arrival, file, deadline).await? {
-                Ok(attachment) => stored.push(attachment),
-                Err(reason) => {
-                    let name = truncate(&file.name, SHORT_BYTES_MAX).replace(char::is_control, " ");
-                    remarks.push(format!(
-                        "The file {name} was not accepted: {}",
-                        truncate(&reason, 256)
-                    ));
+        for (index, file) in files.iter().enumerate().take(FILES_MAX) {
+            let reason = match self.store_file(arrival, file, deadline).await {
+                Ok(attachment) => {
+                    stored.push(attachment);
+                    continue;
                 }
-            }
+                Err(FileFailure::Refused(reason)) => {
+                    remarks.push(refusal_remark(&file.name, &reason));
+                    continue;
+                }
+                Err(FileFailure::NotStored(reason)) => reason,
+                Err(FileFailure::NotDownloaded) => Some(NOT_DOWNLOADED.to_owned()),
+            };
+            let late = LateFile {
+                index,
+                file,
+                reason: reason.as_deref().unwrap_or("a file cannot be stored"),
+            };
+            self.hold_file(arrival, late).await?;
+            let name = shown_name(&file.name);
+            remarks.push(format!("The file {name} is delayed and will follow."));
         }
         if files.len() > FILES_MAX {
             remarks.push(format!(
@@ -301,27 +388,21 @@ impl Service {
         Ok((stored, remarks))
     }
 
-    /// Returns a stored file, or the reason that the message is accepted without the file.
-    async fn store_file(
+    /// Stores a file for the owner of the message's conversation.
+    pub(crate) async fn store_file(
         &self,
         arrival: &Arrival<'_>,
         file: &InboundFile,
         deadline: Instant,
-    ) -> Result<Result<Attachment, String>, Refusal> {
+    ) -> Result<Attachment, FileFailure> {
         let (owner, store) = (arrival.owner(), self.context.links.files.get()?);
         if store.size_bytes_max() == 0 {
-            return Ok(Err("attachments are disabled".to_owned()));
+            return Err(FileFailure::Refused("attachments are disabled".to_owned()));
         }
         let reference = match &file.content {
             FileContent::Remote(reference) => reference.clone(),
             FileContent::Inline(bytes) => {
-                return match store.put(&owner, &file.name, bytes.clone()).await {
-                    Ok(attachment) => Ok(Ok(attachment)),
-                    Err(refused) => match from_refusal(refused.clone()) {
-                        ProviderError::Refused(reason) => Ok(Err(reason)),
-                        _ => Err(refused),
-                    },
-                };
+                return Ok(store.put(&owner, &file.name, bytes.clone()).await?);
             }
         };
         let download = Download {
@@ -339,16 +420,17 @@ impl Service {
             );
             match timeout_at(deadline, call).await {
                 Ok(Ok(encoded)) => {
-                    return Ok(Attachment::decode(&*encoded).map_err(|it| it.to_string()));
+                    return Attachment::decode(&*encoded).map_err(|_| FileFailure::NotDownloaded);
                 }
-                Ok(Err(ProviderError::Refused(reason))) => return Ok(Err(reason)),
+                Ok(Err(ProviderError::Refused(reason))) => {
+                    return Err(FileFailure::Refused(reason));
+                }
+                Ok(Err(ProviderError::RetryAfter(_))) => return Err(FileFailure::NotStored(None)),
                 Ok(Err(_)) if Instant::now() < deadline => sleep(Duration::from_millis(500)).await,
                 _ => break,
             }
         }
-        Ok(Err(
-            "it could not be downloaded from the provider".to_owned()
-        ))
+        Err(FileFailure::NotDownloaded)
     }
 
     /// Sends one part to the engine, and returns the cell that has it.
@@ -457,7 +539,10 @@ impl Service {
             }),
             false => writes.require_absent::<Seen>(&arrival.id),
         };
-        if !message.is_automatic && self.is_own_route(arrival) {
+        if !arrival.is_follow_up {
+            writes.use_headroom(Headroom::Traffic);
+        }
+        if !message.is_automatic && !arrival.is_late_file && self.is_own_route(arrival) {
             let fits = message.thread.len() <= THREAD_BYTES_MAX;
             writes.put(&Contact {
                 id: identity_id(&arrival.sender),

@@ -10,6 +10,7 @@
 //! | `rules`, `breaker`, `compose`, `texts`, `tokens` | The decisions, without I/O. |
 //! | `service`, `relay` | Adapters, and calls to a provider from this site or another. |
 //! | `webhook`, `inbound`, `rejected`, `reports` | What providers send. |
+//! | `held`, `inbound_health` | Messages and files that cannot be stored yet, and reporting them. |
 //! | `schedule`, `outbox`, `routing` | Delivery of replies, failover and failback. |
 //! | `health`, `tasks` | Probes, polling and the other loops of each account. |
 //! | `settings`, `delivery`, `links` | The RPCs, and what other services use. |
@@ -25,7 +26,11 @@ mod failover_test;
 #[cfg(test)]
 mod fixture_test;
 mod health;
+mod held;
+#[cfg(test)]
+mod held_test;
 mod inbound;
+mod inbound_health;
 mod links;
 mod metrics;
 mod model;
@@ -105,6 +110,13 @@ pub fn register(
     registry
         .timers
         .push(Arc::new(reports::ReportTimer(service.clone())));
+    registry
+        .timers
+        .push(Arc::new(held::HeldTimer(service.clone())));
+    registry
+        .timers
+        .push(Arc::new(held::ChunkTimer(service.clone())));
+    context.problems.add_source(&service);
 
     let stop = context.stop.clone();
     let task = async move { stop.run_until_cancelled(tasks::supervise(service)).await };

@@ -15,7 +15,7 @@ use crate::rules::{self, Purpose, millis};
 use crate::service::{Service, conflict, locate, no_adapter, not_allowed};
 use crate::stored::peer_request::Action;
 use crate::stored::{
-    Account, Alias, Contact, Heard, Outgoing, Progress, RejectedBody, Routing, Seen, Status,
+    Account, Alias, Contact, Heard, Held, Outgoing, Progress, RejectedBody, Routing, Seen, Status,
     Template, Usage,
 };
 use crate::v1::{RejectedMessage, Route, RouteChangeCause};
@@ -146,7 +146,11 @@ fn of_conversation<E: Entity>(conversation_id: &str) -> Scan {
 }
 
 impl Service {
-    async fn scan_all<E: Entity>(&self, cell: u32, mut scan: Scan) -> Result<Vec<E>, Refusal> {
+    pub(crate) async fn scan_all<E: Entity>(
+        &self,
+        cell: u32,
+        mut scan: Scan,
+    ) -> Result<Vec<E>, Refusal> {
         let mut all = Vec::new();
         loop {
             let page = self.context.store.scan::<E>(cell, scan.clone()).await?;
@@ -205,6 +209,12 @@ impl PersonalData for Service {
                 let contact =
                     json!({"lastMessageWallMs": it.value.wall_ms, "thread": it.value.thread});
                 data.push((Contact::KIND, contact));
+            }
+            for held in self.held_from(cell, &subject.identity).await? {
+                let file = held.file.as_ref().map(|file| &file.name);
+                let waiting =
+                    json!({"sentWallMs": held.sent_ms, "text": held.text(), "file": file});
+                data.push((Held::KIND, waiting));
             }
             for entry in self.rejected_from(cell, &subject.identity).await? {
                 let raw = store
@@ -269,6 +279,7 @@ impl PersonalData for Service {
         }
         let id = identity_id(&subject.identity);
         for cell in self.cells() {
+            self.erase_held(cell, &subject.identity).await?;
             let mut writes = Transaction::default();
             writes
                 .delete::<Contact>(&id)

@@ -18,8 +18,8 @@ const SITE_STATE: MetricDesc = MetricDesc {
 const INBOUND: MetricDesc = MetricDesc {
     name: "antiphon_channel_inbound_total",
     kind: MetricKind::Counter,
-    help: "Inbound data by result: `accepted`, `duplicate`, `rejected`, `unauthentic`, or \
-           `deferred` if the provider must deliver it again.",
+    help: "Inbound data by result: `accepted`, `duplicate`, `rejected`, `unauthentic`, `held` \
+           if it is stored later, or `deferred` if the provider must deliver it again.",
     labels: &["account", "result"],
 };
 const OUTBOUND: MetricDesc = MetricDesc {
@@ -34,14 +34,28 @@ const BACKLOG: MetricDesc = MetricDesc {
     help: "Conversations with replies to send, in the cells that this node leads.",
     labels: &["account"],
 };
+const HELD: MetricDesc = MetricDesc {
+    name: "antiphon_channel_inbound_held",
+    kind: MetricKind::Gauge,
+    help: "Inbound messages and files that wait until they can be stored, in the cells that this node leads.",
+    labels: &["account"],
+};
+const BLOCKED: MetricDesc = MetricDesc {
+    name: "antiphon_channel_inbound_blocked",
+    kind: MetricKind::Gauge,
+    help: "1 while this node has no space even to hold inbound messages, so that they wait at the provider.",
+    labels: &["account"],
+};
 
 /// The metrics that the service adds to the node's registry.
-pub const METRICS: &[MetricDesc] = &[UP, SITE_STATE, INBOUND, OUTBOUND, BACKLOG];
+pub const METRICS: &[MetricDesc] = &[UP, SITE_STATE, INBOUND, OUTBOUND, BACKLOG, HELD, BLOCKED];
 
 pub(crate) struct Metrics {
     pub(crate) up: IntGaugeVec,
     pub(crate) site_state: IntGaugeVec,
     pub(crate) backlog: IntGaugeVec,
+    pub(crate) held: IntGaugeVec,
+    pub(crate) blocked: IntGaugeVec,
     inbound: IntCounterVec,
     outbound: IntCounterVec,
 }
@@ -61,6 +75,8 @@ impl Metrics {
             up: gauge(UP),
             site_state: gauge(SITE_STATE),
             backlog: gauge(BACKLOG),
+            held: gauge(HELD),
+            blocked: gauge(BLOCKED),
             inbound,
             outbound,
         }
@@ -79,5 +95,7 @@ impl Metrics {
         self.up.reset();
         self.site_state.reset();
         self.backlog.reset();
+        self.held.reset();
+        self.blocked.reset();
     }
 }

@@ -6,8 +6,9 @@ use ring::digest;
 use service_kit::{Address, Entity};
 
 use crate::stored::{
-    Account, Alias, Contact, Health, Heard, PollCursor, Progress, Redeemed, RejectedBody, Report,
-    Rescan, Routing, Seen, Sent, SiteState, Status, Swept, Template, Usage, Wake,
+    Account, Alias, Contact, Health, Heard, InboundBacklog, PollCursor, Progress, Redeemed,
+    RejectedBody, Report, Rescan, Routing, Seen, Sent, SiteState, Status, Swept, Template, Usage,
+    Wake,
 };
 use crate::v1::{ChannelSettings, RejectedMessage, Route};
 
@@ -156,6 +157,8 @@ entity!(Account, "channel", reserved: false, |it| it.name.clone());
 entity!(Health, "channel_health", reserved: true, |it| it.account.clone());
 entity!(SiteState, "channel_site", reserved: true, |it| format!("{}/{}", it.account, it.site),
     index_keys -> Vec<String> = vec![account_key(&it.account)]);
+entity!(InboundBacklog, "channel_backlog", reserved: true,
+    |backlog| format!("{}/{}", backlog.account, backlog.node));
 entity!(Swept, "channel_swept", reserved: true, |it| it.account.clone());
 entity!(PollCursor, "channel_cursor", reserved: true, |it| it.account.clone());
 

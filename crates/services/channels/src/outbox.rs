@@ -14,7 +14,8 @@ use proto_api::v1::{
     ErrorReason, GetConversationRequest, GetTranscriptRequest, Refusal,
 };
 use records::Record;
-use service_kit::{Entity, Stored, Timer, Transaction};
+use requests::errors::refusal;
+use service_kit::{Entity, Headroom, Stored, Timer, Transaction};
 
 use crate::model::{HOUR_MS, WEEK_MS, hash, identity, identity_id, template_id};
 use crate::reports::put_status;
@@ -34,6 +35,8 @@ const PAGE_SIZE: u32 = 50;
 const GIVE_UP_MS: u64 = WEEK_MS;
 /// How often a conversation on a channel that is down looks for a new fallback identity.
 const RECHECK_MS: u64 = 60_000;
+/// The longest time for which a conversation is not looked at.
+const WAKE_MS_MAX: u64 = 24 * HOUR_MS;
 /// The most by which two nodes' times for the same message are assumed to differ.
 const SKEW_MS: u64 = 15_000;
 
@@ -43,6 +46,10 @@ pub(crate) struct OutboxTimer(pub(crate) Arc<Service>);
 impl Timer for OutboxTimer {
     fn kind(&self) -> &'static str {
         Wake::KIND
+    }
+
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(WAKE_MS_MAX)
     }
 
     fn is_outbound(&self) -> bool {
@@ -59,6 +66,7 @@ impl Timer for OutboxTimer {
 
     async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
         let (service, due) = (&*self.0, Stored::<Wake>::decode(due)?);
+        service.check_room_for_progress(cell)?;
         let next = match Run::load(service, cell, &due.value.conversation_id).await? {
             Some(run) => run.execute().await?,
             None => None,
@@ -71,7 +79,22 @@ impl Timer for OutboxTimer {
                 .require_unchanged(&due)
                 .delete::<Wake>(&due.value.id()),
         };
+        writes.use_reserve();
         service.context.store.commit(cell, writes).await.map(drop)
+    }
+}
+
+impl Service {
+    /// Refuses to send if the store might not take the record of it, because the customer would then
+    /// receive the same message on every retry.
+    fn check_room_for_progress(&self, cell: u32) -> Result<(), Refusal> {
+        let quota_bytes = self.context.store.quota_bytes(cell);
+        let used_bytes = self.led(cell).ok_or_else(conflict)?.0.usage().bytes;
+        if used_bytes + quota_bytes / 32 > Headroom::Reserve.limit_bytes(quota_bytes) {
+            let message = "the record store has used up its reserve; raise records.cell_quota_mib";
+            return Err(refusal(ErrorReason::RecordQuotaExceeded, message));
+        }
+        Ok(())
     }
 }
 
@@ -187,7 +210,7 @@ impl<'a> Run<'a> {
             due_wall_ms: [retry_ms, reroute_ms]
                 .into_iter()
                 .flatten()
-                .fold(idle_ms, u64::min),
+                .fold(idle_ms.min(self.now_ms() + WAKE_MS_MAX), u64::min),
             is_pending: retry_ms.is_some(),
         }))
     }
@@ -328,6 +351,7 @@ impl<'a> Run<'a> {
             .is_none_or(|stored| stored.value != self.routing)
         {
             writes.create_or_update(self.stored_routing.as_ref(), &self.routing);
+            writes.use_reserve();
             let revision = self.service.commit(self.cell, writes).await?;
             self.stored_routing = Some(Stored {
                 value: self.routing.clone(),
@@ -345,6 +369,7 @@ impl<'a> Run<'a> {
         if is_changed || !self.writes.is_empty() {
             let mut writes = std::mem::take(&mut self.writes);
             writes.create_or_update(self.stored_progress.as_ref(), &self.progress);
+            writes.use_reserve();
             let revision = self.service.commit(self.cell, writes).await?;
             self.stored_progress = Some(Stored {
                 value: self.progress.clone(),
@@ -377,7 +402,9 @@ impl<'a> Run<'a> {
                 .unwrap_or_default()
                 .settings()
                 .hotline;
-            let name = format!("route {}", routing.version);
+            // The name becomes an idempotency key and a nonce, which must not repeat after a restore.
+            let era = service.context.store.era();
+            let name = format!("route {}", era.number() + u64::from(routing.version));
             let nonce = hash(&[&routing.conversation_id, &name]);
             let link = service.resume_url(&Resume::new(
                 &routing.conversation_id,
@@ -489,7 +516,9 @@ impl<'a> Run<'a> {
         if route.is_widget || self.is_down(&route) {
             return Ok(Outcome::Waits(self.now_ms() + RECHECK_MS));
         }
-        if self.progress.retry_wall_ms > self.now_ms() {
+        // No wait is longer than an hour, unless the clock has stepped back.
+        let wait_ms = self.progress.retry_wall_ms.saturating_sub(self.now_ms());
+        if (1..=HOUR_MS).contains(&wait_ms) {
             return Ok(Outcome::Waits(self.progress.retry_wall_ms));
         }
         let (id, mut allowance) = (
@@ -608,7 +637,8 @@ impl<'a> Run<'a> {
         if now_ms < idle_ms {
             return Ok(idle_ms);
         }
-        if self.summary.state() == ConversationState::Queued {
+        let may_close = self.service.context.env.clock.may_delete();
+        if may_close && self.summary.state() == ConversationState::Queued {
             let request = CloseRequest {
                 conversation_id: self.routing.conversation_id.clone(),
                 request_id: hash(&[&self.routing.conversation_id, "idle"]),

@@ -260,7 +260,18 @@ impl Service {
     ) -> Result<Vec<u8>, ProviderError> {
         let polled = self
             .observe(account, POLL_TIMEOUT, connection.adapter.poll(cursor))
-            .await?;
+            .await;
+        // The provider answers, so no probe would notice that its messages do not arrive.
+        if let Err(ProviderError::Refused(reason)) = &polled {
+            self.note_inbound_result(
+                account,
+                &Err(requests::errors::refusal(
+                    proto_api::v1::ErrorReason::WrongState,
+                    reason,
+                )),
+            );
+        }
+        let polled = polled?;
         let stored = self.accept_all(account, polled.events).await;
         stored.map_err(|refused| unavailable(&refused.message))?;
         Ok(polled.cursor.into_bytes())
@@ -281,7 +292,12 @@ impl Service {
             customer: file.owner_customer,
         };
         let stored = store.put(&owner, &file.name, bytes).await;
-        Ok(stored.map_err(from_refusal)?.encode_to_vec())
+        match stored.map_err(from_refusal) {
+            Ok(attachment) => Ok(attachment.encode_to_vec()),
+            // The provider has done its part, and the file needs space.
+            Err(ProviderError::Unavailable(_)) => Err(ProviderError::RetryAfter(Duration::ZERO)),
+            Err(error) => Err(error),
+        }
     }
 }
 

@@ -95,6 +95,10 @@ impl Timer for ReportTimer {
         Report::KIND
     }
 
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(millis(backoff(u32::MAX)))
+    }
+
     async fn fire(&self, cell: u32, due: &records::Record) -> Result<(), Refusal> {
         let (service, due) = (&self.0, Stored::<Report>::decode(due)?);
         let mut report = due.value.clone();

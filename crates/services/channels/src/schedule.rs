@@ -66,6 +66,8 @@ impl Worker for Scheduler {
                 .as_ref()
                 .map_or(fact("account"), |route| &route.account);
             writes.overwrite(&Wake::due(&event.subject, account, now_ms));
+            // Replies must leave a full store.
+            writes.use_reserve();
         }
         Ok(())
     }
@@ -78,6 +80,10 @@ pub(crate) struct RescanTimer(pub(crate) Arc<Service>);
 impl Timer for RescanTimer {
     fn kind(&self) -> &'static str {
         Rescan::KIND
+    }
+
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(0)
     }
 
     async fn fire(&self, cell: u32, due: &records::Record) -> Result<(), Refusal> {

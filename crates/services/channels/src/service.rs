@@ -24,7 +24,7 @@ use crate::v1::Route;
 /// The webhook requests of one account that a node handles at the same time.
 const WEBHOOKS_MAX: usize = 128;
 /// How long a read waits for a leader before it uses the local replica.
-const LEADER_WAIT: Duration = Duration::from_millis(1_500);
+pub(crate) const LEADER_WAIT: Duration = Duration::from_millis(1_500);
 
 pub(crate) struct Service {
     pub(crate) context: ServiceContext,
@@ -39,6 +39,8 @@ pub(crate) struct Local {
     adapter: tokio::sync::Mutex<Option<(u64, Arc<dyn Adapter>)>>,
     pub(crate) webhooks: Arc<Semaphore>,
     pub(crate) monitor: Monitor,
+    /// Why the last inbound events could be neither stored nor held, and when that happened.
+    pub(crate) inbound_refusal: Mutex<Option<(String, tokio::time::Instant)>>,
 }
 
 /// An account's adapter, and the limits that apply to it.
@@ -94,6 +96,7 @@ impl Service {
                 adapter: tokio::sync::Mutex::default(),
                 webhooks: Arc::new(Semaphore::new(WEBHOOKS_MAX)),
                 monitor: Monitor::default(),
+                inbound_refusal: Mutex::default(),
             })
         };
         self.locals

@@ -458,12 +458,14 @@ async fn mail_for_a_quarantined_conversation_is_kept_and_does_not_block_the_mail
     let node = Fixture::start().await;
     let fault = refusal(ErrorReason::StateMachineFault, "quarantined").retry(1_000);
     // Both nodes of the fixture poll.
-    *node.world.refusals.lock() = vec![fault; 8];
+    *node.world.refusals.lock() = vec![fault; 64];
     node.write(MAIL, "ann@example.com", "hello").await;
+    wait(20).await;
     node.world.refusals.lock().clear();
     node.write(MAIL, "bob@example.com", "hello").await;
     assert_eq!(node.world.summary("c2-1").customer, "bob@example.com");
-    assert_eq!(rejected(&node).await.messages[0].sender, "ann@example.com");
+    wait(20).await;
+    assert_eq!(node.world.summary("c2-2").customer, "ann@example.com");
 }
 
 #[tokio::test(start_paused = true)]

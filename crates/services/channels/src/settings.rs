@@ -21,7 +21,7 @@ use crate::routing::value_or_default;
 use crate::rules::millis;
 use crate::service::{Service, no_adapter};
 use crate::stored::peer_request::Action;
-use crate::stored::{Account, Health, Outgoing, SiteState};
+use crate::stored::{Account, Health, InboundBacklog, Outgoing, SiteState};
 use crate::v1::{self, ChannelHealth, ChannelSettings};
 
 const OPTIONS_MAX: usize = 32;
@@ -104,6 +104,10 @@ fn describe(
         ChannelHealth::Unspecified | ChannelHealth::Disabled => ChannelHealth::Up,
         health => health,
     });
+    channel.inbound_error = service.inbound_error(name);
+    if channel.health() == ChannelHealth::Up && !channel.inbound_error.is_empty() {
+        channel.set_health(ChannelHealth::Degraded);
+    }
     channel.since_wall_ms = service
         .control::<Health>(name)
         .map_or(0, |it| it.since_wall_ms);
@@ -125,6 +129,7 @@ async fn list(service: &Service, call: &ForwardCall) -> Result<v1::ListChannelsR
         let mut channel = describe(service, name.as_str(), config, account.as_ref());
         if hides_errors {
             channel.sites.iter_mut().for_each(|site| site.error.clear());
+            channel.inbound_error.clear();
         }
         channels.push(channel);
     }
@@ -336,6 +341,9 @@ async fn delete(
         for site in store.scan::<SiteState>(CONTROL_GROUP, sites).await?.items {
             writes.delete::<SiteState>(&site.value.id());
         }
+        for backlog in service.backlogs(name) {
+            writes.delete::<InboundBacklog>(&backlog.id());
+        }
         match store.get::<Health>(CONTROL_GROUP, name).await? {
             Some(health) if health.value.health().is_outage() => {
                 let site = service
@@ -430,6 +438,7 @@ async fn test(
     Ok(v1::TestChannelResponse {
         probes,
         sent: matches!(sent, Some(Ok(_))),
+        inbound_error: service.inbound_error(name),
         send_error: sent.and_then(Result::err).unwrap_or_default(),
     })
 }

@@ -73,6 +73,7 @@ async fn run_account(service: Arc<Service>, account: Stored<Account>) {
     futures::join!(
         while_enabled,
         service.run_health_records(name),
+        service.run_backlog_records(name),
         service.run_sweeps(&account)
     );
 }
@@ -89,6 +90,10 @@ impl Service {
             .backlog
             .with_label_values(&[name])
             .set(backlog as i64);
+        let waiting = self.held_count(name) as i64;
+        metrics.held.with_label_values(&[name]).set(waiting);
+        let is_blocked = self.inbound_refusal(name).is_some();
+        (metrics.blocked.with_label_values(&[name])).set(is_blocked.into());
         if account.disabled {
             return;
         }

@@ -142,6 +142,10 @@ impl Timer for ContactTimer {
         Contact::KIND
     }
 
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(0)
+    }
+
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
         let conversation_id = Stored::<Contact>::decode(due)?.value.conversation_id;
         let request = GetConversationRequest { conversation_id };

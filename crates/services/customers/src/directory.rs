@@ -218,7 +218,7 @@ impl Service {
         profile.locked_until_wall_ms = 0;
         profile.expires_wall_ms = 0;
         profile.updated_wall_ms = self.now_ms();
-        profile.revision += 1;
+        profile.revision = self.context.store.era().next(profile.revision);
         let mut members = profile.members.clone();
         let removed = before.iter().flat_map(|before| &before.value.members);
         let removed = removed.filter(|it| profile.member(&it.identity()).is_none());
@@ -357,6 +357,10 @@ pub(crate) struct PointerTimer(pub(crate) Arc<Service>);
 impl Timer for PointerTimer {
     fn kind(&self) -> &'static str {
         PointerUpdate::KIND
+    }
+
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(UPDATE_DELAY_MS)
     }
 
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {

@@ -218,7 +218,8 @@ async fn set_disposition(
         let mut writes = Transaction::default();
         writes
             .create_or_update(found.as_ref(), &annotations)
-            .event(event);
+            .event(event)
+            .use_reserve();
         Ok((writes, v1::SetDispositionResponse {}))
     };
     store.write(call, (cell, &request.request_id), rule).await

@@ -45,6 +45,7 @@ impl ClusterView for World {
         vec![ClusterNode {
             site: (*self.drained_site.lock()).to_owned(),
             is_drained: true,
+            is_leaving: false,
             ..ClusterNode::default()
         }]
     }

@@ -127,6 +127,10 @@ impl Timer for SightingTimer {
         Sighting::KIND
     }
 
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(MOVE_DELAY_MS)
+    }
+
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
         let (service, due) = (&*self.0, Stored::<Sighting>::decode(due)?);
         let (view, seen) = (service.board.view(), &due.value);

@@ -4,7 +4,7 @@
 
 use proto_api::v1::{ErrorReason, Principal, Refusal};
 use requests::errors::refusal;
-use service_kit::{CONTROL_GROUP, Entity, Event, Store, Stored, Transaction};
+use service_kit::{CONTROL_GROUP, Entity, Era, Event, Store, Stored, Transaction};
 
 use crate::model::{label, public_id};
 use crate::stored::{Counter, EntryRecord, IncidentRecord, PlaybookRecord, Step, Sweep};
@@ -21,6 +21,7 @@ pub(crate) struct Edit {
     pub(crate) record: IncidentRecord,
     pub(crate) writes: Transaction,
     pub(crate) now_ms: u64,
+    era: Era,
     /// The author, as the timeline names them.
     pub(crate) by: String,
     /// The author, as events name them.
@@ -47,7 +48,9 @@ impl Edit {
     ) -> Result<Self, Refusal> {
         let store = &service.context.store;
         let counter = store.get::<Counter>(CONTROL_GROUP, Counter::KIND).await?;
-        let last = counter.as_ref().map_or(0, |found| found.value.last) + 1;
+        let last = store
+            .era()
+            .next(counter.as_ref().map_or(0, |found| found.value.last));
         let mut writes = Transaction::default();
         writes.create_or_update(counter.as_ref(), &Counter { last });
         let record = IncidentRecord {
@@ -70,6 +73,7 @@ impl Edit {
             record,
             writes,
             now_ms: service.now_ms(),
+            era: service.context.store.era(),
             by: caller.map_or(SYSTEM, |caller| &caller.name).to_owned(),
             principal: caller.map_or_else(|| SYSTEM.to_owned(), Principal::label),
         }
@@ -126,8 +130,21 @@ impl Edit {
     /// Moves to a state, and adds `verb` to the timeline.
     pub(crate) fn enter(&mut self, state: IncidentState, verb: &str, text: &str) {
         self.record.set_state(state);
-        self.record.revision += 1;
+        self.revise();
         self.log(verb, text);
+    }
+
+    /// Advances the revision, which an update must match.
+    pub(crate) fn revise(&mut self) {
+        self.record.revision = self.era.next(self.record.revision);
+    }
+
+    /// Adds a version of the script, and returns its number.
+    pub(crate) fn add_script_version(&mut self) -> u32 {
+        let last = self.record.script_versions.last().copied().unwrap_or(0);
+        let version = self.era.within(self.record.number).next_u32(last);
+        self.record.script_versions.push(version);
+        version
     }
 
     /// Opens or reopens the incident, and applies the playbook that its details name.

@@ -17,6 +17,8 @@ use crate::{DAY_MS, Service, model, overrides, texts};
 
 /// The time between a cell's messages, in milliseconds.
 const SPACING_MS: u64 = 100;
+/// The time over which the messages of one page are sent.
+const PAGE_SPAN_MS: u64 = PAGE_ITEMS as u64 * SPACING_MS;
 const PAGE_ITEMS: u32 = 50;
 const CONCURRENT_SENDS_MAX: usize = 8;
 /// The delay after a first failure, in milliseconds. It doubles with each attempt.
@@ -63,6 +65,10 @@ pub(crate) struct MailingTimer(pub(crate) Arc<Service>);
 impl Timer for MailingTimer {
     fn kind(&self) -> &'static str {
         Mailing::KIND
+    }
+
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(PAGE_SPAN_MS)
     }
 
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
@@ -178,6 +184,10 @@ impl SendTimer {
 impl Timer for SendTimer {
     fn kind(&self) -> &'static str {
         Affected::KIND
+    }
+
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(PAGE_SPAN_MS.max(RETRY_MS << ATTEMPTS_MAX))
     }
 
     fn is_outbound(&self) -> bool {

@@ -179,7 +179,7 @@ async fn update(
         }
         let before = edit.record.details.replace(after.clone());
         let before = before.unwrap_or_default();
-        edit.record.revision += 1;
+        edit.revise();
         if before != *after {
             edit.log("updated", changed_fields(&before, after));
         }
@@ -247,11 +247,10 @@ async fn propose(
     let rule = || async {
         let mut edit = service.edit(&request.incident_id, call).await?;
         edit.require_active()?;
-        if edit.record.scripts as usize >= SCRIPTS_MAX {
+        if edit.record.script_versions.len() >= SCRIPTS_MAX {
             return Err(too_many("script versions", SCRIPTS_MAX));
         }
-        edit.record.scripts += 1;
-        let version = edit.record.scripts;
+        let version = edit.add_script_version();
         edit.writes.put(&ScriptRecord {
             incident: edit.record.number,
             script: Some(v1::Script {

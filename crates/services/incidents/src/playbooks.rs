@@ -226,7 +226,7 @@ async fn apply(
         }
         replace(service, &mut edit, principal(call)?, &request.name).await?;
         edit.record.details.get_or_insert_default().playbook = request.name.clone();
-        edit.record.revision += 1;
+        edit.revise();
         edit.emit("updated");
         Ok((edit.finish(), v1::ApplyPlaybookResponse {}))
     };

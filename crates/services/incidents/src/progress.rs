@@ -24,6 +24,11 @@ impl Timer for IncidentTimer {
         IncidentRecord::KIND
     }
 
+    fn deletes(&self, due: &Record) -> bool {
+        Stored::<IncidentRecord>::decode(due)
+            .is_ok_and(|due| due.value.state() == IncidentState::Resolved && !due.value.has_work())
+    }
+
     /// Lets one incident at a time pause or resume queues, because incidents share their pauses.
     fn admits(&self, due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
         let changes_pauses = |record: &Record| {
@@ -65,10 +70,14 @@ async fn meet_deadline(
             for position in 1..=record.entries {
                 writes.delete::<EntryRecord>(&part_id(record.number, position));
             }
-            for version in 1..=record.scripts {
+            for &version in &record.script_versions {
                 writes.delete::<ScriptRecord>(&part_id(record.number, version));
             }
             writes.delete::<IncidentRecord>(&record.id());
+            tracing::info!(
+                incident = record.number,
+                "retention is deleting an incident"
+            );
             return Ok(writes);
         }
     }

@@ -579,6 +579,7 @@ async fn unreachable_site_has_an_incident_unless_it_is_drained() {
         site: site.to_owned(),
         is_reachable,
         is_drained,
+        is_leaving: false,
         ..Default::default()
     };
     let healthy = [

@@ -19,7 +19,7 @@ use crate::stored::{Article, Publication, Text, Votes};
 use crate::v1::{self, ArticleAction as Action};
 use crate::{Service, images};
 
-const ARTICLES_MAX: u64 = 20_000;
+pub(crate) const ARTICLES_MAX: u64 = 20_000;
 /// How long a response waits for the local replica to contain the change.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(1);
 
@@ -65,7 +65,11 @@ impl Service {
             images::claim(&self.context, &text.image_ids, &mut writes).await?;
             let mut after = before.clone();
             after.save(text.clone(), caller);
-            let event = after.apply((action, ""), caller, self.now_ms())?;
+            let event = after.apply(
+                (action, ""),
+                caller,
+                (self.now_ms(), self.context.store.era()),
+            )?;
             writes_between(&before, &after, &mut writes);
             announce(event, &after.article, &caller.label(), &mut writes);
             let article = Some(self.summary_of(&after)?);
@@ -91,7 +95,11 @@ impl Service {
             let mut writes = Transaction::default();
             let before = (self.begin(&request.article_id, request.revision, &mut writes)).await?;
             let mut after = before.clone();
-            let event = after.apply((request.action(), &note), caller, self.now_ms())?;
+            let event = after.apply(
+                (request.action(), &note),
+                caller,
+                (self.now_ms(), self.context.store.era()),
+            )?;
             writes_between(&before, &after, &mut writes);
             announce(event, &after.article, &caller.label(), &mut writes);
             if request.action() == Action::Unpublish {
@@ -172,13 +180,14 @@ impl Service {
         }
     }
 
+    pub(crate) fn text_bytes_max(&self) -> u64 {
+        self.context.store.quota_bytes(CONTROL_GROUP) / 2
+    }
+
     /// Keeps articles from taking the space that users and settings need in the control group.
     fn check_room(&self, is_new: bool) -> Result<(), Refusal> {
-        let store = &self.context.store;
-        let (records, limit) = (
-            store.local_control().0,
-            store.quota_bytes(CONTROL_GROUP) / 2,
-        );
+        let records = self.context.store.local_control().0;
+        let limit = self.text_bytes_max();
         let message = if is_new && records.usage_of(Article::KIND).records >= ARTICLES_MAX {
             format!("there are {ARTICLES_MAX} articles, which is the limit; delete some")
         } else if records.usage_of(Text::KIND).bytes >= limit {

@@ -22,7 +22,7 @@ use crate::{Service, model};
 
 /// An image must fit into one request.
 const IMAGE_BYTES_MAX: usize = 1_000_000;
-const IMAGES_MAX: u64 = 20_000;
+pub(crate) const IMAGES_MAX: u64 = 20_000;
 const CHECK_INTERVAL_MS: u64 = 7 * 86_400_000;
 /// A signed path works until the end of the next period, so a browser can cache its image.
 const SIGNATURE_PERIOD_MS: u64 = 3_600_000;
@@ -165,6 +165,10 @@ pub(crate) struct Sweeper(pub(crate) ServiceContext);
 impl Timer for Sweeper {
     fn kind(&self) -> &'static str {
         Image::KIND
+    }
+
+    fn deletes(&self, _due: &Record) -> bool {
+        true
     }
 
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {

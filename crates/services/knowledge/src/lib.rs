@@ -17,6 +17,7 @@ mod images;
 mod language;
 mod markdown;
 mod model;
+mod quotas;
 mod ranking;
 mod read;
 mod search;
@@ -60,6 +61,7 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
     let service = Service::new(context, staff);
     let link: Arc<dyn Knowledge> = service.clone();
     context.links.knowledge.set(&link);
+    context.problems.add_source(&service);
     registry.methods.add_schema(&v1::SCHEMA);
     registry.methods.add_local(handlers(), service.clone());
     registry.routes.push(help::router(service));

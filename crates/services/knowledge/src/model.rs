@@ -3,7 +3,7 @@
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use requests::errors::{field_invalid, permission_denied, refusal};
 use requests::{normalize, validate};
-use service_kit::Entity;
+use service_kit::{Entity, Era};
 
 use crate::stored::{Article, Publication, Text, Version};
 use crate::v1::{ArticleAction as Action, ArticleContent, ArticleState};
@@ -222,7 +222,7 @@ impl Edit {
         &mut self,
         (action, note): (Action, &str),
         caller: &Principal,
-        now_ms: u64,
+        (now_ms, era): (u64, Era),
     ) -> Result<Option<&'static str>, Refusal> {
         let is_allowed = match action {
             Action::Unspecified | Action::Submit => true,
@@ -233,7 +233,7 @@ impl Edit {
             let message = "an agent can only submit a draft, or discard their own";
             return Err(permission_denied(message));
         }
-        let event = self.step((action, note), caller, now_ms)?;
+        let event = self.step((action, note), caller, (now_ms, era))?;
         self.article.has_draft = self.draft.is_some();
         self.article.is_in_review &= self.article.has_draft;
         self.article.published_version = self.published.as_ref().map_or(0, |text| text.version);
@@ -241,7 +241,7 @@ impl Edit {
         // Starting from the time keeps a revision from matching a deleted article with this ID.
         self.article.revision = match self.article.revision {
             0 => now_ms.max(1),
-            revision => revision + 1,
+            revision => era.next(revision),
         };
         if let Some(newest) = self.draft.as_ref().or(self.published.as_ref()) {
             self.article.describe(newest);
@@ -253,7 +253,7 @@ impl Edit {
         &mut self,
         (action, note): (Action, &str),
         caller: &Principal,
-        now_ms: u64,
+        (now_ms, era): (u64, Era),
     ) -> Result<Option<&'static str>, Refusal> {
         let refuse = |message| refusal(ErrorReason::NotAllowed, message);
         let article = &mut self.article;
@@ -275,7 +275,10 @@ impl Edit {
             }
             Action::Publish => {
                 let draft = self.draft.take().unwrap_or_default();
-                let version = article.versions.first().map_or(0, |it| it.number) + 1;
+                let version = article.versions.first().map_or(1, |last| {
+                    era.within_created_at(last.published_wall_ms)
+                        .next_u32(last.number)
+                });
                 let entry = Version {
                     number: version,
                     title: draft.title.clone(),

@@ -97,7 +97,7 @@ impl Reviews {
             if let Some(kind) = event {
                 writes.event(review.event(kind, caller));
             }
-            review.revision += 1;
+            review.revision = self.context.store.era().next(review.revision);
             let kept_ms = match review.evaluations.is_empty() {
                 true => UNTOUCHED_MS,
                 false => retention_ms,
@@ -267,7 +267,7 @@ async fn score(
     let rule = |review: &mut QualityReview, customer_key: &mut String| {
         customer_key.clone_from(&key);
         let event = review.evaluate(caller, request, (&settings, service.now_ms()))?;
-        let revision = review.revision + 1;
+        let revision = service.context.store.era().next(review.revision);
         Ok((event, v1::ScoreReviewResponse { revision }))
     };
     (service.change(call, (&request.review_id, &request.request_id), rule)).await

@@ -93,6 +93,10 @@ impl Timer for Refresh {
         Estimates::KIND
     }
 
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(REFRESH_INTERVAL_MS)
+    }
+
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
         let (service, due) = (&self.0, Stored::<Estimates>::decode(due)?);
         let scan = Scan::prefix(Profile::KIND, Order::Id, "");

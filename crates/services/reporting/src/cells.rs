@@ -13,13 +13,14 @@ use proto_api::v1::Refusal;
 use records::{Key, Query};
 use requests::errors::{message_malformed, not_leader};
 use requests::limits;
-use service_kit::{Entity as _, PEER_PAYLOAD_BYTES_MAX, PeerHandler, group_name};
+use service_kit::{Entity as _, PEER_PAYLOAD_BYTES_MAX, PeerHandler, Snapshot, group_name};
 use tokio::time::timeout;
 
 use crate::Reporting;
 use crate::calendar::too_many_rows;
 use crate::measures::Sums;
 use crate::stored::{CellRows, CellScan, FactBlock, Row};
+use crate::v1::ReportGap;
 
 /// The name of the peer method.
 pub(crate) const METHOD: &str = "reporting.scan";
@@ -45,9 +46,18 @@ pub(crate) struct Gathered {
     pub(crate) total: u32,
     pub(crate) has_sample: bool,
     pub(crate) missing_sites: BTreeSet<String>,
+    /// The gaps that may affect the result.
+    pub(crate) gaps: Vec<ReportGap>,
 }
 
 impl Gathered {
+    /// Returns the gaps of both results, each once.
+    pub(crate) fn gaps_with(&self, other: &Self) -> Vec<ReportGap> {
+        let all = self.gaps.iter().chain(&other.gaps);
+        let by_start = all.map(|gap| ((&gap.site, gap.cause, gap.from_wall_ms), gap.clone()));
+        BTreeMap::from_iter(by_start).into_values().collect()
+    }
+
     /// Returns the sums by slot and key.
     pub(crate) fn sums(&self) -> BTreeMap<(u64, &str), Sums> {
         let mut merged = BTreeMap::<_, Sums>::new();
@@ -64,11 +74,17 @@ impl Reporting {
         let (cells, mut all) = (self.cells(), Gathered::default());
         let ask = |cell: &u32| timeout(limits::CELLS_WAIT, self.scan_cell(*cell, scan.clone()));
         for (cell, result) in cells.iter().zip(join_all(cells.iter().map(ask)).await) {
+            let site = self.placement.home_site(*cell);
+            let site = site.unwrap_or_else(|| group_name(*cell));
             let Ok(Some(found)) = result else {
-                let site = self.placement.home_site(*cell);
-                (all.missing_sites).insert(site.unwrap_or_else(|| group_name(*cell)));
+                all.missing_sites.insert(site);
                 continue;
             };
+            let gaps = found.gaps.iter().flat_map(|gap| ReportGap::decode(&**gap));
+            for gap in gaps.filter(|gap| gap.affects(&scan.period())) {
+                let site = site.clone();
+                all.gaps.push(ReportGap { site, ..gap });
+            }
             if found.is_too_large {
                 return Err(too_many_rows());
             }
@@ -131,11 +147,15 @@ impl Reporting {
         // The job keeps the permit, because it runs to its end even if the caller has left.
         let permit = self.scans.clone().acquire_owned().await;
         let (records, now_ms) = (replica.records(), self.now_ms());
+        let gaps = self.gaps(scan.cell, &Snapshot(records.clone()))?;
         let job = move || {
             let _permit = permit;
             scan.run(&records, now_ms)
         };
-        self.context.env.compute.run(job).await
+        Ok(CellRows {
+            gaps: gaps.iter().map(|gap| gap.encode_to_vec().into()).collect(),
+            ..self.context.env.compute.run(job).await?
+        })
     }
 }
 
@@ -145,7 +165,7 @@ impl PeerHandler for Reporting {
         let scan = CellScan::decode(request).map_err(|_| message_malformed())?;
         let mut found = self.scan_here(scan).await?;
         // The margins cover the other fields, and each row's tag and length.
-        let mut bytes = 64;
+        let mut bytes = 1_024;
         let fitting = found.rows.iter().take_while(|row| {
             bytes += row.encoded_len() + 4;
             bytes <= PEER_PAYLOAD_BYTES_MAX

@@ -5,7 +5,10 @@ use telemetry::printable;
 
 use crate::measures::{MEASURES, Measure};
 use crate::reports::Plan;
-use crate::v1::{ReportGrouping, ReportInterval, ReportLine, ReportUnit, RunReportResponse};
+use crate::v1::{
+    ReportGap, ReportGapCause, ReportGrouping, ReportInterval, ReportLine, ReportUnit,
+    RunReportResponse,
+};
 
 /// The most rows in an email.
 const TEXT_ROWS_MAX: usize = 50;
@@ -18,6 +21,35 @@ pub fn format_value(unit: ReportUnit, value: f64) -> String {
         (ReportUnit::Seconds, s) => format!("{}:{:02}:{:02}", s / 3_600, s / 60 % 60, s % 60),
         (_, count) => count.to_string(),
     }
+}
+
+/// Returns a sentence for each reason that a result is incomplete.
+pub fn warnings(missing_sites: &[String], gaps: &[ReportGap]) -> Vec<String> {
+    let time = |wall_ms: u64| {
+        let instant = jiff::Timestamp::from_millisecond(wall_ms as i64).unwrap_or_default();
+        instant.strftime("%Y-%m-%d %H:%M UTC").to_string()
+    };
+    let describe = |gap: &ReportGap| {
+        let (site, from, to) = (&gap.site, time(gap.from_wall_ms), time(gap.to_wall_ms));
+        match gap.cause() {
+            ReportGapCause::Delayed => format!(
+                "The figures are incomplete: data from {site} since {from} has not been recorded yet."
+            ),
+            ReportGapCause::Deleted => format!(
+                "The figures are incomplete: data from {site} before {to} was deleted for lack of space."
+            ),
+            ReportGapCause::Lost | ReportGapCause::Unspecified => format!(
+                "The figures may be incomplete: some data from {site} before {to} was never recorded."
+            ),
+        }
+    };
+    let sites = missing_sites.join(", ");
+    let omitted = (!sites.is_empty())
+        .then(|| format!("The figures omit the sites that did not respond: {sites}."));
+    omitted
+        .into_iter()
+        .chain(gaps.iter().map(describe))
+        .collect()
 }
 
 /// Renders the rows as RFC 4180 CSV with a header. It starts with a byte order mark, without which
@@ -34,10 +66,18 @@ pub(crate) fn csv(plan: &Plan, report: &RunReportResponse) -> String {
         ReportUnit::Seconds => format!("{}_s", measure.id),
         _ => measure.id.to_owned(),
     };
-    let header = ["interval".to_owned()].into_iter();
-    let header = header.chain(group.map(str::to_lowercase));
+    let warning = warnings(&report.missing_sites, &report.gaps).join(" ");
+    let warning = Some(warning).filter(|warning| !warning.is_empty());
+    let mut header = vec!["interval".to_owned()];
+    header.extend(group.map(str::to_lowercase));
+    header.extend(MEASURES.iter().map(heading));
+    header.extend(warning.is_some().then(|| "warning".to_owned()));
     // Writing cannot fail, because the output is in memory and all records have the same length.
-    let _ = writer.write_record(header.chain(MEASURES.iter().map(heading)));
+    let _ = writer.write_record(&header);
+    if let Some(warning) = warning.as_deref().filter(|_| report.rows.is_empty()) {
+        let blanks = std::iter::repeat_n("", header.len() - 1);
+        let _ = writer.write_record(blanks.chain([warning]));
+    }
     for row in &report.rows {
         let interval = match plan.interval {
             ReportInterval::Unspecified => plan.calendar.describe(&plan.period),
@@ -51,7 +91,8 @@ pub(crate) fn csv(plan: &Plan, report: &RunReportResponse) -> String {
         };
         let cells = [interval].into_iter();
         let cells = cells.chain(group.map(|_| escape_formula(&row.key)));
-        let _ = writer.write_record(cells.chain(MEASURES.iter().map(value)));
+        let cells = cells.chain(MEASURES.iter().map(value));
+        let _ = writer.write_record(cells.chain(warning.clone()));
     }
     String::from_utf8_lossy(&writer.into_inner().unwrap_or_default()).into_owned()
 }
@@ -73,12 +114,7 @@ pub(crate) fn text(name: &str, plan: &Plan, report: &RunReportResponse, url: &st
         Vec::from_iter(MEASURES.iter().filter_map(figure))
     };
     let mut parts = vec![format!("{name}\n{}", plan.calendar.describe(&plan.period))];
-    if !report.missing_sites.is_empty() {
-        let sites = report.missing_sites.join(", ");
-        parts.push(format!(
-            "The figures omit the sites that did not respond: {sites}."
-        ));
-    }
+    parts.extend(warnings(&report.missing_sites, &report.gaps));
     if report.has_sample {
         parts.push("The figures include sample data.".to_owned());
     }

@@ -12,6 +12,7 @@ use crate::cells::Gathered;
 use crate::measures::{Measure, Sum, Sums};
 use crate::scan::SEPARATOR;
 use crate::stored::{CellScan, NameFilter, Output, Row};
+use crate::v1::ReportGapCause;
 use crate::v1::ReportGrouping::{self, Agent, Queue, Region};
 use crate::{DAY_MS, MINUTE_MS, RETENTION_DAYS, Reporting};
 
@@ -37,10 +38,20 @@ fn only(property: ReportGrouping, name: &str) -> NameFilter {
 }
 
 impl Gathered {
+    /// Counts a site as missing if a gap is in the period. This is for figures about individual
+    /// agents. Estimates for whole queues tolerate a gap in the past.
+    fn require_complete(&mut self, wall_ms: &Range<u64>) {
+        let gaps = self.gaps.iter().filter(|gap| gap.overlaps(wall_ms));
+        self.missing_sites.extend(gaps.map(|gap| gap.site.clone()));
+    }
+
     fn with<T>(&self, rows: impl IntoIterator<Item = T>) -> HistoryRows<T> {
+        let delayed = (self.gaps.iter()).filter(|gap| gap.cause() == ReportGapCause::Delayed);
+        let mut missing_sites = self.missing_sites.clone();
+        missing_sites.extend(delayed.map(|gap| gap.site.clone()));
         HistoryRows {
             rows: rows.into_iter().collect(),
-            missing_sites: self.missing_sites.iter().cloned().collect(),
+            missing_sites: Vec::from_iter(missing_sites),
             has_sample: self.has_sample,
         }
     }
@@ -129,7 +140,8 @@ impl History for Reporting {
     }
 
     async fn agent_totals(&self, wall_ms: Range<u64>) -> Result<HistoryRows<AgentTotals>, Refusal> {
-        let found = self.gather(&scan(&wall_ms, &[Agent])).await?;
+        let mut found = self.gather(&scan(&wall_ms, &[Agent])).await?;
+        found.require_complete(&wall_ms);
         let mut totals = found.convert(Sum::Answered, |_, agent, sums| {
             let value = |id: &str| Measure::find(id)?.value(sums);
             AgentTotals {
@@ -156,6 +168,7 @@ impl History for Reporting {
             ..scan(&wall_ms, &[])
         };
         let mut found = self.gather(&scan).await?;
+        found.require_complete(&wall_ms);
         found.rows.sort_by(|a, b| a.key.cmp(&b.key));
         let mut periods = Vec::<StatusPeriod>::new();
         for row in &found.rows {

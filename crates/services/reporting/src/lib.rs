@@ -3,6 +3,7 @@
 //! | Module | Contents |
 //! | --- | --- |
 //! | `facts`, `recorder` | The records in each cell, and the worker that writes them. |
+//! | `gaps` | The periods whose history is incomplete. |
 //! | `measures` | The additive sums, and the definition of each measure. |
 //! | `calendar` | Periods and intervals in a time zone. |
 //! | `scan`, `cells` | The scan of one replica, and the calls that run it for every cell. |
@@ -24,6 +25,7 @@ mod export;
 #[cfg(test)]
 mod export_test;
 mod facts;
+mod gaps;
 mod history;
 mod measures;
 mod recorder;
@@ -41,7 +43,7 @@ use service_kit::{Registry, ServiceContext, StaffDirectory};
 use tokio::sync::Semaphore;
 
 pub use cells::Placement;
-pub use export::format_value;
+pub use export::{format_value, warnings};
 
 /// The service's public API.
 #[allow(missing_docs, clippy::all, reason = "generated code")]
@@ -85,6 +87,7 @@ pub fn register(
     });
     context.links.history.set(&(service.clone() as _));
     context.peers.serve(cells::METHOD, &(service.clone() as _));
+    context.problems.add_source(&service);
     registry.workers.push(service.clone());
     let trimmer = recorder::Trimmer(context.store.clone());
     registry.timers.push(Arc::new(trimmer));

@@ -8,19 +8,22 @@ use acd::service_level::service_level_bp;
 use proto_api::v1::Refusal;
 use records::{Record, Records};
 use service_kit::{
-    Entity, Event, FeedEvent, Snapshot, Store, Timer, Transaction, Worker, agent_profile,
+    CONTROL_GROUP, Entity, Event, FeedEvent, ProblemSource, Quota, Snapshot, Store, Timer,
+    Transaction, Worker, agent_profile, group_name,
 };
 use types::ids::{AccountId, ChannelId};
 use types::routing_config::{RoutingConfig, ServiceLevelDefinition};
 
 use crate::facts::{self, Series};
 use crate::measures::REPEAT_WINDOW_MS;
-use crate::stored::{Fact, FactBlock, Presence, StatusDay, Trim};
+use crate::stored::{Fact, FactBlock, Presence, StatusDay, Trim, Trimmed};
 use crate::v1::ReportGrouping::{Agent, Channel, Disposition, Queue, Region, Site, Team, Topic};
-use crate::{DAY_MS, Reporting};
+use crate::{DAY_MS, RETENTION_DAYS, Reporting};
 
 /// The history may use a cell's quota divided by this number.
 const QUOTA_DIVISOR: u64 = 4;
+/// The ID of the only `Trim` and the only `Trimmed` of a cell.
+pub(crate) const HISTORY_ID: &str = "history";
 /// The most records that one transaction deletes.
 const DELETES_MAX: usize = 1_000;
 
@@ -266,17 +269,49 @@ impl Worker for Reporting {
     }
 }
 
+fn history_bytes(records: &Records) -> u64 {
+    records.usage_of(FactBlock::KIND).bytes + records.usage_of(StatusDay::KIND).bytes
+}
+
 /// Returns how far a cell's history is above its share of the quota.
 fn excess_bytes(store: &Store, cell: u32, records: &Records) -> u64 {
-    let used = records.usage_of(FactBlock::KIND).bytes + records.usage_of(StatusDay::KIND).bytes;
-    used.saturating_sub(store.quota_bytes(cell) / QUOTA_DIVISOR)
+    history_bytes(records).saturating_sub(store.quota_bytes(cell) / QUOTA_DIVISOR)
+}
+
+impl ProblemSource for Reporting {
+    fn quotas(&self) -> Vec<Quota> {
+        let store = &self.context.store;
+        let mut cells = store.led_groups();
+        cells.retain(|(group, _)| *group != CONTROL_GROUP);
+        let quota = |(cell, records): (u32, Snapshot)| Quota {
+            name: "report_history",
+            scope: group_name(cell),
+            used: history_bytes(&records.0),
+            limit: store.quota_bytes(cell) / QUOTA_DIVISOR,
+            advice: "at 100%, the oldest history is deleted; raise records.cell_quota_mib",
+        };
+        cells.into_iter().map(quota).collect()
+    }
+}
+
+impl Entity for Trimmed {
+    const KIND: &'static str = "report_trimmed";
+    const RESERVED: bool = true;
+
+    fn id(&self) -> String {
+        HISTORY_ID.to_owned()
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        self.through_wall_ms + RETENTION_DAYS * DAY_MS
+    }
 }
 
 impl Entity for Trim {
     const KIND: &'static str = "report_trim";
 
     fn id(&self) -> String {
-        "history".to_owned()
+        HISTORY_ID.to_owned()
     }
 
     fn due_at_ms(&self) -> u64 {
@@ -304,6 +339,8 @@ impl Timer for Trimmer {
         };
         let is_history = |kind: &str| [FactBlock::KIND, StatusDay::KIND].contains(&kind);
         let oldest = records.expired(u64::MAX).map(AsRef::<Record>::as_ref);
+        let before = Snapshot(records.clone()).get::<Trimmed>(HISTORY_ID)?;
+        let mut trimmed = before.map(|stored| stored.value).unwrap_or_default();
         for record in oldest
             .filter(|it| is_history(it.key.kind()))
             .take(DELETES_MAX)
@@ -314,6 +351,11 @@ impl Timer for Trimmer {
                 _ => writes.delete::<StatusDay>(record.key.id()),
             };
             bytes = bytes.saturating_sub(record.bytes());
+            let end_ms = record.expires_at_ms.saturating_sub(RETENTION_DAYS * DAY_MS);
+            trimmed.through_wall_ms = trimmed.through_wall_ms.max(end_ms);
+        }
+        if !writes.is_empty() {
+            writes.put(&trimmed).use_reserve();
         }
         if bytes == 0 {
             writes.delete::<Trim>(due.key.id());

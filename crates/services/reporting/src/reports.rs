@@ -45,6 +45,7 @@ pub(crate) fn declare(handlers: &mut Handlers<Arc<Reporting>>) {
                 csv: export::csv(&plan, &report),
                 missing_sites: report.missing_sites,
                 has_sample: report.has_sample,
+                gaps: report.gaps,
             })
         })
     });
@@ -228,6 +229,7 @@ impl Reporting {
             total: Some(fill(whole, &total(&sums), total(&previous))),
             missing_sites: Vec::from_iter(&found.missing_sites | &earlier.missing_sites),
             has_sample: found.has_sample || earlier.has_sample,
+            gaps: found.gaps_with(&earlier),
         })
     }
 }
@@ -262,6 +264,7 @@ async fn rising_topics(
         topics: rising.into_iter().map(|it| it.1).collect(),
         missing_sites: report.missing_sites,
         has_sample: report.has_sample,
+        gaps: report.gaps,
     })
 }
 
@@ -299,6 +302,7 @@ async fn drill_down(
         total: found.total,
         next_page_token: last.map_or_else(String::new, |it| format!("{}/{}", it.position, it.key)),
         missing_sites: Vec::from_iter(found.missing_sites),
+        gaps: found.gaps,
     })
 }
 

@@ -66,7 +66,7 @@ impl CellScan {
         self.after.as_ref().is_none_or(|it| it.order() < order)
     }
 
-    fn period(&self) -> Range<u64> {
+    pub(crate) fn period(&self) -> Range<u64> {
         let edge = |edge: Option<&u64>| edge.copied().unwrap_or_default();
         edge(self.edges.first())..edge(self.edges.last())
     }

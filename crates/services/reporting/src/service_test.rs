@@ -361,6 +361,8 @@ async fn oldest_history_is_deleted_at_a_quarter_of_the_quota() {
         kept.last().unwrap().opened_wall_ms,
         NOW_MS + 1 - kept.len() as u64
     );
+    let gaps = it.report(ReportQuery::default()).await.gaps;
+    assert_eq!(gaps[0].cause(), v1::ReportGapCause::Deleted);
     it.pass(401 * DAY_MS).await;
     assert_eq!(
         it.memory.groups[1]
@@ -595,4 +597,31 @@ async fn occupancy_omits_the_work_of_agents_outside_the_limit() {
     it.complete("c1-90", HOUR_MS, abroad);
     it.pass(0).await;
     assert_eq!(it.total("occupancy").await, Some(0.1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn full_store_still_records_history_and_a_report_says_when_it_cannot() {
+    let fixture = Fixture::start(1);
+    let causes = async || {
+        let gaps = fixture.report(ReportQuery::default()).await.gaps;
+        Vec::from_iter(gaps.iter().map(v1::ReportGap::cause))
+    };
+    testing::fill(&fixture.context.store, 1, service_kit::Headroom::None).await;
+    fixture.complete("c1-10", HOUR_MS, ANSWERED);
+    fixture.emit(1, "conversation.opened", "c1-11", "");
+    fixture.pass(MINUTE_MS).await;
+    assert_eq!(fixture.total("offered").await, Some(1.0));
+    assert_eq!(causes().await, []);
+
+    testing::fill(&fixture.context.store, 1, service_kit::Headroom::Reserve).await;
+    fixture.complete("c1-11", HOUR_MS, ANSWERED);
+    fixture.pass(MINUTE_MS).await;
+    assert_eq!(causes().await, [v1::ReportGapCause::Delayed]);
+    let exported = fixture.call(v1::ExportReportRequest::default()).await;
+    assert!(exported.unwrap().csv.ends_with("recorded yet.\r\n"));
+
+    let padding = format!("padding={}", "x".repeat(7_000));
+    (0..5_000).for_each(|_| fixture.emit(1, "other", "c1-12", &padding));
+    fixture.pass(MINUTE_MS).await;
+    assert_eq!(causes().await, [v1::ReportGapCause::Lost]);
 }

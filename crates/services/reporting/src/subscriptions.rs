@@ -30,6 +30,8 @@ const SETTINGS_BYTES_MAX: usize = 8 * 1024;
 const RETRY_MS: u64 = 10 * MINUTE_MS;
 /// How long after the end of a period such failures are retried.
 const RETRY_WINDOW_MS: u64 = 2 * DAY_MS;
+/// How often a subscription is checked, in case the clock has stepped back since it was scheduled.
+const CHECK_INTERVAL_MS: u64 = DAY_MS;
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Reporting>>) {
     handlers.add::<v1::ListReportSubscriptionsRequest>(|service, _, call| {
@@ -51,7 +53,7 @@ impl Entity for Subscription {
     }
 
     fn due_at_ms(&self) -> u64 {
-        self.due_wall_ms
+        self.due_wall_ms.min(self.check_wall_ms.max(1))
     }
 }
 
@@ -77,6 +79,7 @@ impl Subscription {
         self.period_end_wall_ms = calendar.containing(after_ms, settings.period()).end;
         let day = calendar.at(self.period_end_wall_ms).date();
         self.due_wall_ms = calendar.start(day, settings.send_hour);
+        self.check_wall_ms = after_ms + CHECK_INTERVAL_MS;
         Ok(())
     }
 }
@@ -294,6 +297,10 @@ impl Timer for Sender {
         Subscription::KIND
     }
 
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(CHECK_INTERVAL_MS)
+    }
+
     fn is_outbound(&self) -> bool {
         true
     }
@@ -305,6 +312,16 @@ impl Timer for Sender {
 
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
         let due = Stored::<Subscription>::decode(due)?;
+        if due.value.due_wall_ms > self.0.now_ms() {
+            let (mut next, now_ms) = (due.value.clone(), self.0.now_ms());
+            if next.period_end_wall_ms > now_ms {
+                next.schedule(now_ms)?;
+            }
+            next.check_wall_ms = now_ms + CHECK_INTERVAL_MS;
+            let mut writes = Transaction::default();
+            writes.update(&due, &next).use_reserve();
+            return self.0.context.store.commit(group, writes).await.map(drop);
+        }
         let failure = self.0.send(&due.value).await.err();
         let (mut next, now_ms) = (due.value.clone(), self.0.now_ms());
         let is_recent = now_ms < next.period_end_wall_ms + RETRY_WINDOW_MS;

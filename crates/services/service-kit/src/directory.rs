@@ -74,6 +74,8 @@ pub struct ClusterNode {
     pub is_reachable: bool,
     /// True if an operator has drained the node or its site.
     pub is_drained: bool,
+    /// True if an operator has asked for the node to be removed.
+    pub is_leaving: bool,
 }
 
 /// Returns the configured profile of the agent with this ID.

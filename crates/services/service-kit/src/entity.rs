@@ -8,8 +8,8 @@ use requests::errors::internal;
 pub trait Entity: prost::Message + Default + Clone + 'static {
     /// The record kind, unique among all services, such as `api_key`. Errors show it to clients.
     const KIND: &'static str;
-    /// True if the records may use the headroom above the quota, so that writing them still works
-    /// when the store is full. This is for cursors, outboxes, audit entries and revocations.
+    /// True if the records may use [`Headroom::Upkeep`](crate::Headroom), so that creating them
+    /// still works when the store is full. This is for cursors, outboxes and revocations.
     const RESERVED: bool = false;
 
     /// Returns the ID, which is unique within the kind and the group.

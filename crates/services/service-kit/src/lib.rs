@@ -10,6 +10,8 @@
 
 pub mod agent_plans;
 mod api;
+mod cursor;
+mod deletion_log;
 mod directory;
 mod entity;
 mod links;
@@ -38,6 +40,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 pub use api::{ApiClient, Dispatcher};
+pub use cursor::{FeedGap, WorkerBacklog};
 pub use directory::{ClusterNode, ClusterView, StaffDirectory, StaffUser, agent_profile};
 pub use entity::{Entity, Page, Snapshot, Stored};
 pub use links::{
@@ -51,11 +54,12 @@ pub use links::{
 };
 pub use pause::OutboundPause;
 pub use peers::{PEER_PAYLOAD_BYTES_MAX, PeerHandler, PeerHandlers, Peers};
-pub use records::{Event, FeedEvent, Order, Scan};
+pub use ports::{ProblemSource, Quota};
+pub use records::{Era, Event, FeedEvent, Order, Scan};
 pub use requests::CONTROL_GROUP;
 pub use runner::{METRICS, Runner, Timer, Worker};
 pub use store::Store;
-pub use transaction::Transaction;
+pub use transaction::{Headroom, Transaction};
 pub use vault::{SealedValue, Vault};
 
 /// The facilities that a node provides to its services. Cheap to clone.
@@ -71,6 +75,8 @@ pub struct ServiceContext {
     pub links: Links,
     /// The same service on other nodes.
     pub peers: Arc<dyn Peers>,
+    /// The problems that this node reports in `antiphon status` and on the console's cluster page.
+    pub problems: ports::Problems,
     /// Encrypted values in the control group.
     pub vault: Vault,
     /// The routing configuration and the cells, from the local replica of the control group.

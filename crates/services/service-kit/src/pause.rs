@@ -1,6 +1,7 @@
-//! The switch that keeps a restored cluster from acting on the outside world.
+//! What a restore leaves for the services: the switch that keeps the cluster from acting on the
+//! outside world, and the era.
 
-use records::{Key, Txn};
+use records::{Era, Key, Txn};
 
 use crate::{Entity, Store, Transaction};
 
@@ -37,6 +38,11 @@ impl Entity for OutboundPause {
 }
 
 impl Store {
+    /// Returns the cluster's era. Every counter whose values clients see must advance with it.
+    pub fn era(&self) -> Era {
+        self.local_control().0.era()
+    }
+
     /// Returns true if the local replica of the control group has an [`OutboundPause`].
     pub fn is_outbound_paused(&self) -> bool {
         let key = Key::new(OutboundPause::KIND, OutboundPause::ID);

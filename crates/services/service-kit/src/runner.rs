@@ -13,16 +13,19 @@ use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
 use mutants::mutant;
 use parking_lot::Mutex;
-use ports::RecordReplica;
+use platform::WallClock;
+use ports::{ProblemSource, Quota, RecordReplica};
 use proto_api::v1::Refusal;
-use records::{FeedEvent, Key, MESSAGE_EVENTS_KIND, Precondition, Record, limits};
+use records::{FeedEvent, Key, MESSAGE_EVENTS_KIND, Precondition, Record, Records, limits};
 use requests::CONTROL_GROUP;
 use telemetry::metrics::{MetricDesc, MetricKind, MetricsPage};
 use tokio::time::{Instant, sleep};
 
 use crate::ServiceContext;
-use crate::entity::{Entity, Snapshot};
-use crate::transaction::Transaction;
+use crate::cursor::Cursor;
+use crate::deletion_log::DeletionLog;
+use crate::entity::Snapshot;
+use crate::transaction::{Headroom, Transaction};
 
 /// How often the leader looks for new events and due timers. Polling batches the work, so that a
 /// busy cell writes a few extra log entries per second and not one per event.
@@ -36,6 +39,8 @@ const BATCH_MAX: usize = 1_000;
 /// The number of consumed events that the feed retains for `antiphon event tail`. It is also how far
 /// a worker that has nothing to write reads ahead of its stored cursor.
 const RETAINED_EVENTS: u64 = 1_000;
+/// How far a timer may exceed its horizon, because another node's time differs slightly.
+const HORIZON_MARGIN_MS: u64 = 60_000;
 /// Maximum number of timers of one kind that run at the same time in one group.
 const CONCURRENT_TIMERS_MAX: usize = 64;
 
@@ -77,6 +82,19 @@ pub trait Timer: Send + Sync + 'static {
         false
     }
 
+    /// Returns true if firing would delete data because of its age. The timer then waits while the
+    /// date is in doubt.
+    fn deletes(&self, _due: &Record) -> bool {
+        false
+    }
+
+    /// Returns how far ahead a timer of this kind is ever set, in milliseconds, unless it can be set
+    /// for any date. A timer that is further ahead was set before the clock stepped back, and fires
+    /// at once.
+    fn horizon_ms(&self) -> Option<u64> {
+        None
+    }
+
     /// Returns false to leave a due record for later, for example because its destination is busy.
     /// `running` are the records whose timers are running in this group.
     fn admits(&self, _due: &Record, _running: &mut dyn Iterator<Item = &Record>) -> bool {
@@ -86,28 +104,6 @@ pub trait Timer: Send + Sync + 'static {
     /// Handles a due record, and then deletes or reschedules it through the store. Otherwise the
     /// timer fires again a second later. The future is dropped if this node stops leading the group.
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal>;
-}
-
-/// The position of a worker in a group's feed.
-#[derive(Clone, PartialEq, prost::Message)]
-struct Cursor {
-    #[prost(string, tag = "1")]
-    worker: String,
-    /// The sequence number of the last event that the worker has handled.
-    #[prost(uint64, tag = "2")]
-    sequence: u64,
-    /// The number of events that left the feed before the worker had handled them.
-    #[prost(uint64, tag = "3")]
-    missed: u64,
-}
-
-impl Entity for Cursor {
-    const KIND: &'static str = "cursor";
-    const RESERVED: bool = true;
-
-    fn id(&self) -> String {
-        self.worker.clone()
-    }
 }
 
 const fn gauge(
@@ -172,6 +168,8 @@ pub struct Runner {
     timers: Vec<Arc<dyn Timer>>,
     /// The last event that each worker has handled on this node, by group and worker name.
     positions: Mutex<BTreeMap<(u32, &'static str), u64>>,
+    /// Why a worker cannot continue, by group and worker name.
+    stalls: Mutex<BTreeMap<(u32, &'static str), String>>,
 }
 
 impl Runner {
@@ -186,7 +184,9 @@ impl Runner {
             workers,
             timers,
             positions: Mutex::default(),
+            stalls: Mutex::default(),
         });
+        context.problems.add_source(&runner);
         let (running, stop) = (runner.clone(), context.stop.clone());
         let task = async move { stop.run_until_cancelled(running.run()).await };
         context.env.edge.spawn("service runner", task).detach();
@@ -240,7 +240,15 @@ impl Runner {
         let (mut position, log) = (0, platform::Throttle::default());
         loop {
             let records = Snapshot(replica.records());
-            let delay = match self.handle_batch(group, &records, worker, position).await {
+            let handled = self.handle_batch(group, &records, worker, position).await;
+            match &handled {
+                Err(refused) if refused.retry_after_ms == 0 => {
+                    let reason = refused.message.clone();
+                    self.stalls.lock().insert((group, worker.name()), reason)
+                }
+                _ => self.stalls.lock().remove(&(group, worker.name())),
+            };
+            let delay = match handled {
                 Ok(handled) => {
                     let has_backlog = position < handled && handled < *records.0.feed_range().end();
                     position = handled;
@@ -279,14 +287,22 @@ impl Runner {
             .unwrap_or_default();
         let (committed, position) = (cursor.sequence, position.max(cursor.sequence));
         // A worker without a cursor is new, and starts at the oldest retained event.
-        let dropped = (records.0.feed_range().start() - 1).saturating_sub(position);
+        let dropped = match records.0.feed_range().start() - 1 {
+            // The feed was still empty when the cluster was restored.
+            before if position == 0 && before == records.0.era().number() => 0,
+            before => before.saturating_sub(position),
+        };
         let missed = if stored.is_some() { dropped } else { 0 };
         (cursor.worker, cursor.sequence) = (worker.name().to_owned(), position + dropped);
         cursor.missed += missed;
+        if missed > 0 || (stored.is_none() && dropped > 0) {
+            cursor.add_gap(records);
+        }
         let mut writes = Transaction::default();
         for event in records.0.events_after(position).take(BATCH_MAX) {
             worker.handle(group, records, event, &mut writes)?;
             cursor.sequence = event.sequence + u64::from(mutant!(CursorSkipsEvent));
+            cursor.wall_ms = event.wall_ms;
             if writes.bytes() > limits::TXN_BYTES_MAX / 4 {
                 break;
             }
@@ -298,6 +314,7 @@ impl Runner {
             Some(stored) => writes.update(stored, &cursor),
             None => writes.create(&cursor),
         };
+        writes.headroom.get_or_insert(Headroom::Upkeep);
         if self.context.store.commit(group, writes).await?.is_none() {
             return Ok(position);
         }
@@ -313,6 +330,7 @@ impl Runner {
     }
 
     async fn run_timer(&self, group: u32, replica: &dyn RecordReplica, timer: &dyn Timer) {
+        let clock = &self.context.env.clock;
         // Only a restore creates the pause, so it cannot begin later.
         while timer.is_outbound() && self.context.store.is_outbound_paused() {
             sleep(UPKEEP_INTERVAL).await;
@@ -320,12 +338,13 @@ impl Runner {
         let log = &platform::Throttle::default();
         let (mut firing, mut running) =
             (FuturesUnordered::new(), BTreeMap::<Key, Arc<Record>>::new());
+        // The timers that have failed wait until every other due timer has had its turn.
+        let mut failed = BTreeSet::<Key>::new();
         loop {
-            let (records, now_ms) = (replica.records(), self.context.env.clock.now_ms());
-            let due = records
-                .timers(timer.kind())
-                .take_while(|record| record.due_at_ms <= now_ms);
-            for record in due.take(10 * BATCH_MAX) {
+            let records = replica.records();
+            let due = due_timers(&records, timer, &**clock);
+            let waiting = due.filter(|record| !failed.contains(&record.key));
+            for record in waiting.take(10 * BATCH_MAX) {
                 if running.len() == CONCURRENT_TIMERS_MAX {
                     break;
                 }
@@ -340,35 +359,34 @@ impl Runner {
                     if let Err(refused) = timer.fire(group, &record).await {
                         log_failure(log, (group, timer.kind()), &refused);
                     }
-                    if replica
-                        .records()
-                        .get(&record.key)
-                        .is_some_and(|now| now.revision == record.revision)
-                    {
+                    let latest = replica.records().get(&record.key).map(|now| now.revision);
+                    let has_failed = latest == Some(record.revision);
+                    if has_failed {
                         sleep(RETRY_INTERVAL).await;
                     }
-                    record
+                    (record, has_failed)
                 });
             }
             drop(records);
+            if running.len() < CONCURRENT_TIMERS_MAX {
+                failed.clear();
+            }
             let next_poll = Instant::now() + POLL_INTERVAL;
             while let Ok(Some(fired)) = tokio::time::timeout_at(next_poll, firing.next()).await {
-                running.remove(&fired.key);
+                let (record, has_failed) = fired;
+                running.remove(&record.key);
+                failed.extend(has_failed.then(|| record.key.clone()));
                 if firing.is_empty() {
                     break;
                 }
             }
             // With work left over, the next batch starts as soon as this one has finished.
-            let now_ms = self.context.env.clock.now_ms();
-            let is_behind = replica
-                .records()
-                .timers(timer.kind())
+            let is_behind = due_timers(&replica.records(), timer, &**clock)
                 .next()
-                .is_some_and(|next| next.due_at_ms <= now_ms);
-            let pause = if is_behind {
-                Instant::now() + POLL_INTERVAL / 20
-            } else {
-                next_poll
+                .is_some();
+            let pause = match is_behind {
+                true => Instant::now() + POLL_INTERVAL / 20,
+                false => next_poll,
             };
             if firing.is_empty() {
                 tokio::time::sleep_until(pause).await;
@@ -379,16 +397,24 @@ impl Runner {
     /// Deletes expired records and consumed events, and maintains the subscription to message events.
     async fn run_upkeep(&self, group: u32, replica: &dyn RecordReplica) {
         let log = platform::Throttle::default();
+        let mut deleted = DeletionLog::new(group);
         loop {
+            if let Err(refused) = self.reset_misdated_timers(group, replica).await {
+                log_failure(&log, (group, "timers"), &refused);
+            }
             let upkeep = self.upkeep(group, &Snapshot(replica.records()));
+            let expired = upkeep.txn.deletes.clone();
             let has_backlog = upkeep.txn.deletes.len() > BATCH_MAX / 4;
             let result = match upkeep.is_empty() {
                 true => Ok(None),
                 false => self.context.store.commit(group, upkeep).await,
             };
-            if let Err(refused) = &result {
-                log_failure(&log, (group, "retention"), refused);
+            match &result {
+                Ok(Some(_)) => deleted.add(&expired),
+                Ok(None) => {}
+                Err(refused) => log_failure(&log, (group, "retention"), refused),
             }
+            deleted.log_if_due();
             sleep(if has_backlog && result.is_ok() {
                 POLL_INTERVAL
             } else {
@@ -398,14 +424,48 @@ impl Runner {
         }
     }
 
+    /// Makes the timers due that are beyond their kind's [horizon](Timer::horizon_ms).
+    async fn reset_misdated_timers(
+        &self,
+        group: u32,
+        replica: &dyn RecordReplica,
+    ) -> Result<(), Refusal> {
+        let clock = &self.context.env.clock;
+        if !clock.is_settled() {
+            return Ok(());
+        }
+        let records = replica.records();
+        let now_ms = clock.now_ms();
+        let misdated = self.timers.iter().filter_map(|timer| {
+            let latest_ms = now_ms + timer.horizon_ms()? + HORIZON_MARGIN_MS;
+            Some(records.timers_from(timer.kind(), latest_ms))
+        });
+        let mut writes = Transaction::default();
+        for record in misdated.flatten().take(BATCH_MAX / 2) {
+            let unchanged = Precondition::Revision(record.key.clone(), record.revision);
+            writes.txn.preconditions.push(unchanged);
+            writes.txn.puts.push(Record {
+                due_at_ms: now_ms.max(1),
+                ..Record::clone(record)
+            });
+            if writes.bytes() > limits::TXN_BYTES_MAX / 4 {
+                break;
+            }
+        }
+        let timers = writes.txn.puts.len();
+        if timers > 0 && self.context.store.commit(group, writes).await?.is_some() {
+            tracing::info!(group, timers, "reset timers that a wrong clock had set");
+        }
+        Ok(())
+    }
+
     fn upkeep(&self, group: u32, records: &Snapshot) -> Transaction {
         let mut upkeep = Transaction::default();
         let txn = &mut upkeep.txn;
-        for record in records
-            .0
-            .expired(self.context.env.clock.now_ms())
-            .take(BATCH_MAX / 2)
-        {
+        let clock = &self.context.env.clock;
+        let expired = records.0.expired(clock.now_ms());
+        let count = if clock.may_delete() { BATCH_MAX / 2 } else { 0 };
+        for record in expired.take(count) {
             txn.preconditions
                 .push(Precondition::Revision(record.key.clone(), record.revision));
             txn.deletes.push(record.key.clone());
@@ -420,7 +480,9 @@ impl Runner {
             .min()
             .unwrap_or(*feed.end())
             .min(feed.end().saturating_sub(RETAINED_EVENTS));
-        if consumed >= feed.start() + RETAINED_EVENTS / 2 {
+        // The sequence numbers jump after a restore, so they alone do not tell the feed's length.
+        let is_long = records.0.feed_len() >= RETAINED_EVENTS * 3 / 2;
+        if is_long && consumed >= feed.start() + RETAINED_EVENTS / 2 {
             txn.trim_feed_through = consumed;
         }
         let subscription = Key::new(MESSAGE_EVENTS_KIND, "workers");
@@ -481,7 +543,8 @@ impl Runner {
                 let oldest = records
                     .0
                     .timers(kind)
-                    .next()
+                    // A timer that is due at once has no time to measure from.
+                    .find(|record| record.due_at_ms > 1)
                     .map_or(now_ms, |record| record.due_at_ms);
                 sample(
                     TIMER_DELAY,
@@ -500,6 +563,69 @@ impl Runner {
             }
         }
     }
+}
+
+impl ProblemSource for Runner {
+    fn problems(&self) -> Vec<String> {
+        let stalls = self.stalls.lock().clone();
+        let mut problems = Vec::new();
+        for (group, _) in self.context.store.led_groups() {
+            let mut workers_by_reason = BTreeMap::<&str, Vec<&str>>::new();
+            for ((_, worker), reason) in stalls.iter().filter(|(key, _)| key.0 == group) {
+                workers_by_reason.entry(reason).or_default().push(worker);
+            }
+            problems.extend(workers_by_reason.iter().map(|(reason, workers)| {
+                let (name, workers) = (crate::group_name(group), workers.join(", "));
+                format!("the events of {name} are waiting to be handled ({workers}): {reason}")
+            }));
+        }
+        problems
+    }
+
+    fn quotas(&self) -> Vec<Quota> {
+        let store = &self.context.store;
+        let quotas = |(group, records): (u32, Snapshot)| {
+            let stored = Quota {
+                name: "records",
+                scope: crate::group_name(group),
+                used: records.0.usage().bytes,
+                limit: store.quota_bytes(group),
+                advice: match group {
+                    CONTROL_GROUP => {
+                        "at 100%, new data is refused; raise records.control_quota_mib"
+                    }
+                    _ => "at 100%, new data is refused; raise records.cell_quota_mib",
+                },
+            };
+            let feed = Quota {
+                name: "event_feed",
+                scope: crate::group_name(group),
+                used: records.0.feed_bytes(),
+                limit: limits::FEED_BYTES_MAX,
+                advice: "at 100%, reports and webhooks lose events; find out why a worker is behind",
+            };
+            [stored, feed]
+        };
+        store.led_groups().into_iter().flat_map(quotas).collect()
+    }
+}
+
+/// Returns the records whose timers may fire now, earliest first.
+fn due_timers<'a>(
+    records: &'a Records,
+    timer: &'a dyn Timer,
+    clock: &(dyn WallClock + 'static),
+) -> impl Iterator<Item = &'a Arc<Record>> + use<'a> {
+    let now_ms = if clock.is_settled() {
+        clock.now_ms()
+    } else {
+        0
+    };
+    let may_delete = clock.may_delete();
+    records
+        .timers(timer.kind())
+        .take_while(move |record| record.due_at_ms <= now_ms)
+        .filter(move |record| may_delete || !timer.deletes(record))
 }
 
 /// The task that runs one group's workers and timers. Dropping it stops them.

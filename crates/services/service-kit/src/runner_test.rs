@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::Config;
+use parking_lot::Mutex;
+use platform::Certainty;
 use ports::RecordReplica as _;
 use proto_api::v1::Refusal;
 use records::Record;
@@ -46,6 +48,10 @@ struct Counter(Store);
 impl Timer for Counter {
     fn kind(&self) -> &'static str {
         Item::KIND
+    }
+
+    fn deletes(&self, due: &Record) -> bool {
+        due.key.id() == "deleting"
     }
 
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
@@ -148,4 +154,154 @@ async fn only_due_timers_fire_and_only_expired_records_are_deleted() {
         .map(|item| (&*item.value.name, item.value.count))
         .collect();
     assert_eq!(counts, [("due", 1), ("later", 0)]);
+}
+
+fn small_quota() -> Config {
+    let mut config = Config::default();
+    config.records.cell_quota_mib = 1;
+    config
+}
+
+#[tokio::test(start_paused = true)]
+async fn quota_is_a_problem_from_80_percent_and_workers_continue_above_it() {
+    let (context, memory) = context(platform::memory::env(1), small_quota());
+    Runner::start(&context, vec![Arc::new(Copier)], vec![]);
+    assert!(context.problems.list().is_empty());
+    testing::fill(&context.store, 1, Headroom::None).await;
+    assert!(context.problems.list()[0].starts_with("the records quota of c1 is 99% full"));
+    append(&memory.groups[1], ("copy", 0), 10);
+    advance().await;
+    let records = Snapshot(memory.groups[1].records());
+    assert_eq!(records.0.usage_of(Item::KIND).records, 10);
+
+    testing::fill(&context.store, 1, Headroom::Upkeep).await;
+    append(&memory.groups[1], ("copy", 0), 10);
+    advance().await;
+    assert!(context.problems.list()[0].contains("waiting to be handled (copier)"));
+}
+
+/// Fails for every item except the one named `last`.
+struct Picky(Counter);
+
+#[async_trait::async_trait]
+impl Timer for Picky {
+    fn kind(&self) -> &'static str {
+        Item::KIND
+    }
+
+    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
+        match due.key.id() {
+            "last" => self.0.fire(group, due).await,
+            _ => Err(requests::errors::internal("refused")),
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn timers_that_keep_failing_do_not_block_later_ones() {
+    let (context, _memory) = context(platform::memory::env(1), Config::default());
+    let mut writes = Transaction::default();
+    let names = (0..100).map(|number| number.to_string());
+    for name in names.chain(["last".to_owned()]) {
+        writes.put(&Item {
+            due_at_ms: 1,
+            ..item(&name)
+        });
+    }
+    context.store.commit(1, writes).await.unwrap();
+    let timer = Picky(Counter(context.store.clone()));
+    Runner::start(&context, vec![], vec![Arc::new(timer)]);
+    advance().await;
+    let last = context.store.get::<Item>(1, "last").await.unwrap();
+    assert_eq!(last.unwrap().value.count, 1);
+}
+
+/// A [`Counter`] whose timers are set at most a minute ahead.
+struct Retrier(Counter);
+
+#[async_trait::async_trait]
+impl Timer for Retrier {
+    fn kind(&self) -> &'static str {
+        Item::KIND
+    }
+
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(60_000)
+    }
+
+    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
+        self.0.fire(group, due).await
+    }
+}
+
+/// A clock that stands still, and whose certainty the test sets.
+struct DoubtfulClock(Mutex<Certainty>);
+
+impl platform::WallClock for DoubtfulClock {
+    fn now_ms(&self) -> u64 {
+        1_000
+    }
+
+    fn certainty(&self) -> Certainty {
+        *self.0.lock()
+    }
+}
+
+/// Returns the name of each item in a group, and how often its timer has fired.
+fn fired(group: &MemoryGroup) -> Vec<String> {
+    let items = Snapshot(group.records()).all::<Item>().unwrap();
+    let describe = |item: &Stored<Item>| format!("{} {}", item.value.name, item.value.count);
+    items.iter().map(describe).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_is_deleted_while_the_date_is_in_doubt() {
+    let clock = Arc::new(DoubtfulClock(Mutex::new(Certainty::Unsettled)));
+    let env = platform::Env {
+        clock: clock.clone(),
+        ..platform::memory::env(1)
+    };
+    let (context, memory) = context(env, Config::default());
+    let mut writes = Transaction::default();
+    for name in ["deleting", "due"] {
+        writes.put(&Item {
+            due_at_ms: 1,
+            ..item(name)
+        });
+    }
+    writes.put(&Item {
+        expires_at_ms: 1,
+        ..item("expired")
+    });
+    context.store.commit(1, writes).await.unwrap();
+    let counter = Arc::new(Counter(context.store.clone()));
+    Runner::start(&context, vec![], vec![counter]);
+    let cell = &memory.groups[1];
+
+    advance().await;
+    assert_eq!(fired(cell), ["deleting 0", "due 0", "expired 0"]);
+    *clock.0.lock() = Certainty::InDoubt;
+    advance().await;
+    assert_eq!(fired(cell), ["deleting 0", "due 1", "expired 0"]);
+    *clock.0.lock() = Certainty::Trusted;
+    advance().await;
+    assert_eq!(fired(cell), ["deleting 1", "due 1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn timer_that_was_set_before_the_clock_stepped_back_fires() {
+    let (context, memory) = context(platform::memory::env(1), Config::default());
+    let now_ms = context.env.clock.now_ms();
+    let mut writes = Transaction::default();
+    for (name, ahead_ms) in [("misdated", 7_200_000), ("soon", 60_000)] {
+        writes.put(&Item {
+            due_at_ms: now_ms + ahead_ms,
+            ..item(name)
+        });
+    }
+    context.store.commit(1, writes).await.unwrap();
+    let retrier = Arc::new(Retrier(Counter(context.store.clone())));
+    Runner::start(&context, vec![], vec![retrier]);
+    advance().await;
+    assert_eq!(fired(&memory.groups[1]), ["misdated 1", "soon 0"]);
 }

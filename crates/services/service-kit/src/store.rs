@@ -19,8 +19,6 @@ use crate::transaction::Transaction;
 
 /// How often a rule runs before a write fails with `CONFLICT`.
 const ATTEMPTS_MAX: usize = 8;
-/// The headroom for reserved records is the quota divided by this number.
-const HEADROOM_DIVISOR: u64 = 4;
 /// The length of a request's fingerprint: the cluster key's ID and a truncated HMAC.
 const FINGERPRINT_BYTES: usize = 20;
 
@@ -58,6 +56,15 @@ impl Store {
         self.records.replica(group)
     }
 
+    /// Returns the groups that this node leads, with their records.
+    pub fn led_groups(&self) -> Vec<(u32, Snapshot)> {
+        let led = |group| {
+            let replica = self.replica(group).filter(|replica| replica.is_leader())?;
+            Some((group, Snapshot(replica.records())))
+        };
+        self.groups().into_iter().filter_map(led).collect()
+    }
+
     /// Returns a view of this node's replica of the control group.
     pub fn local_control(&self) -> Snapshot {
         Snapshot(
@@ -67,7 +74,7 @@ impl Store {
         )
     }
 
-    /// Returns a group's quota in bytes, without the headroom for reserved records.
+    /// Returns a group's quota in bytes, without any [`Headroom`](crate::Headroom).
     pub fn quota_bytes(&self, group: u32) -> u64 {
         let config = &self.config.borrow().records;
         let mib = if group == CONTROL_GROUP {
@@ -199,14 +206,8 @@ impl Store {
 
     /// Sets the quota of a transaction.
     fn finish(&self, group: u32, transaction: Transaction) -> Txn {
-        let quota = self.quota_bytes(group);
-        let headroom = if transaction.is_ordinary {
-            0
-        } else {
-            quota / HEADROOM_DIVISOR
-        };
         Txn {
-            quota_bytes: quota + headroom,
+            quota_bytes: transaction.headroom().limit_bytes(self.quota_bytes(group)),
             ..transaction.txn
         }
     }

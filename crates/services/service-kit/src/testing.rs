@@ -137,6 +137,7 @@ impl ClusterView for FixedCluster {
             public_url: "https://fra.example.com".to_owned(),
             is_reachable: true,
             is_drained: false,
+            is_leaving: false,
         }]
     }
 }
@@ -219,6 +220,7 @@ pub fn context(env: Env, config: Config) -> (ServiceContext, Arc<MemoryStore>) {
         site: "fra".to_owned(),
         links: crate::Links::default(),
         peers: Arc::new(LoopbackPeers::default()),
+        problems: ports::Problems::default(),
         data_dir: "/data".into(),
         stop: tokio_util::sync::CancellationToken::new(),
         env,
@@ -227,6 +229,40 @@ pub fn context(env: Env, config: Config) -> (ServiceContext, Arc<MemoryStore>) {
         config,
     };
     (context, memory)
+}
+
+/// A record that only takes space.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Filler {
+    #[prost(uint64, tag = "1")]
+    number: u64,
+    #[prost(bytes = "vec", tag = "2")]
+    padding: Vec<u8>,
+}
+
+impl crate::Entity for Filler {
+    const KIND: &'static str = "filler";
+
+    fn id(&self) -> String {
+        self.number.to_string()
+    }
+}
+
+/// Adds records to a group until not even a small one fits within `headroom`.
+pub async fn fill(store: &Store, group: u32, headroom: crate::Headroom) {
+    for padding_bytes in [64 * 1024, 1024, 0] {
+        loop {
+            let replica = store.replica(group);
+            let mut writes = crate::Transaction::default();
+            writes.use_headroom(headroom).put(&Filler {
+                number: replica.map_or(0, |replica| replica.records().revision()),
+                padding: vec![0; padding_bytes],
+            });
+            if store.commit(group, writes).await.is_err() {
+                break;
+            }
+        }
+    }
 }
 
 /// Returns a call with `request` by the admin user `root`.

@@ -5,12 +5,42 @@ use records::{Event, Key, Precondition, Record, Txn};
 
 use crate::entity::{Entity, Snapshot, Stored};
 
+/// How far above its quota a transaction may fill a store. Each kind of work stops before it has
+/// used the space of the next kind.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Headroom {
+    /// New data may fill only the quota.
+    None,
+    /// New conversations on channels, replies on tickets and webhook deliveries may add an eighth.
+    Traffic,
+    /// Workers, [reserved](Entity::RESERVED) records and changes to existing records may add a
+    /// quarter.
+    Upkeep,
+    /// Work that finishes a request or lets an operator act may add three eighths.
+    Reserve,
+}
+
+impl Headroom {
+    /// Returns the size to which a store with this quota may grow.
+    pub fn limit_bytes(self, quota_bytes: u64) -> u64 {
+        let eighths = match self {
+            Self::None => 0,
+            Self::Traffic => 1,
+            Self::Upkeep => 2,
+            Self::Reserve => 3,
+        };
+        quota_bytes + quota_bytes / 8 * eighths
+    }
+}
+
 /// A set of writes to one group that commit together or not at all. Each record may be written once.
 #[derive(Debug, Clone, Default)]
 pub struct Transaction {
     pub(crate) txn: Txn,
-    /// True if the transaction writes an entity that may not use the reserved headroom.
-    pub(crate) is_ordinary: bool,
+    /// True if the transaction may create an entity that is not reserved.
+    adds_data: bool,
+    /// The headroom that the caller has chosen.
+    pub(crate) headroom: Option<Headroom>,
 }
 
 impl Transaction {
@@ -31,6 +61,7 @@ impl Transaction {
     /// Writes an entity whether or not it exists, provided that its unique keys are free.
     pub fn put<E: Entity>(&mut self, entity: &E) -> &mut Self {
         let key = Key::new(E::KIND, &entity.id());
+        self.adds_data = self.adds_data || !(E::RESERVED || self.requires_existing(&key));
         let unique = entity.unique_keys();
         let unused =
             |index_key: &String| Precondition::IndexKeyUnused(key.clone(), index_key.clone());
@@ -46,8 +77,13 @@ impl Transaction {
             expires_at_ms: entity.expires_at_ms(),
             ..Record::new(key, entity.encode_to_vec())
         });
-        self.is_ordinary |= !E::RESERVED;
         self
+    }
+
+    fn requires_existing(&self, key: &Key) -> bool {
+        let mut preconditions = self.txn.preconditions.iter().rev();
+        preconditions
+            .any(|required| matches!(required, Precondition::Revision(read, _) if read == key))
     }
 
     /// Like [`Self::put`], but replaces an earlier `put` of the same record in this transaction. With
@@ -122,10 +158,22 @@ impl Transaction {
         self
     }
 
-    /// Lets the transaction use the reserved headroom. This is for changes that must work when the
-    /// store is full, such as disabling a user.
+    /// Lets the transaction use all of the headroom. This is for changes that must work when the
+    /// store is full, such as resolving a ticket or disabling a user.
     pub fn use_reserve(&mut self) -> &mut Self {
-        self.is_ordinary = false;
+        self.use_headroom(Headroom::Reserve)
+    }
+
+    /// Chooses the headroom, whatever the transaction writes.
+    pub fn use_headroom(&mut self, headroom: Headroom) -> &mut Self {
+        self.headroom = Some(headroom);
         self
+    }
+
+    pub(crate) fn headroom(&self) -> Headroom {
+        self.headroom.unwrap_or(match self.adds_data {
+            true => Headroom::None,
+            false => Headroom::Upkeep,
+        })
     }
 }

@@ -149,6 +149,7 @@ impl Surveys {
             let terms = (&settings, self.now_ms(), u64::from(days) * DAY_MS);
             survey.conclude(&before, terms, &mut writes);
             writes.create_or_update(stored.as_ref(), survey);
+            writes.use_headroom(service_kit::Headroom::Upkeep);
         }
         Ok(writes)
     }

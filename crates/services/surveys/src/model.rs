@@ -13,6 +13,8 @@ use crate::DAY_MS;
 use crate::stored::{Delivery, QuietPeriod, Settings, Step, Survey, Task};
 use crate::v1::{CustomerSurvey, SurveyAnswers};
 
+/// The longest delay before a task is tried again.
+pub(crate) const RETRY_MS_MAX: u64 = 600_000;
 /// How long answers are accepted after a conversation has ended or a ticket was resolved.
 pub(crate) const OPEN_MS: u64 = 14 * DAY_MS;
 /// The lowest overall score that receives thanks.
@@ -227,7 +229,7 @@ impl Task {
 
     /// Returns the task after a failure. The delay is a quarter of its age, from 1 s to 10 min.
     pub(crate) fn postponed(&self, now_ms: u64) -> Self {
-        let delay_ms = (now_ms.saturating_sub(self.created_wall_ms) / 4).clamp(1_000, 600_000);
+        let delay_ms = (now_ms.saturating_sub(self.created_wall_ms) / 4).clamp(1_000, RETRY_MS_MAX);
         Self {
             due_wall_ms: now_ms + delay_ms,
             ..self.clone()

@@ -12,7 +12,7 @@ use service_kit::{
 };
 
 use crate::answers::Current;
-use crate::model::{self, OPEN_MS};
+use crate::model::{self, OPEN_MS, RETRY_MS_MAX};
 use crate::stored::{Delivery, QuietPeriod, Step, Survey, Task};
 use crate::{HOUR_MS, Surveys, link, texts};
 
@@ -67,6 +67,10 @@ impl Timer for Tasks {
         Task::KIND
     }
 
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(RETRY_MS_MAX)
+    }
+
     async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
         let (service, due) = (&self.0, Stored::<Task>::decode(due)?);
         let task = &due.value;
@@ -86,6 +90,10 @@ struct Deliveries(Arc<Surveys>);
 impl Timer for Deliveries {
     fn kind(&self) -> &'static str {
         Delivery::KIND
+    }
+
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(RETRY_MS_MAX)
     }
 
     fn is_outbound(&self) -> bool {

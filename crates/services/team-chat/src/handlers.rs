@@ -204,14 +204,15 @@ impl TeamChat {
                 .unwrap_or_default()
         };
         let now_ms = self.now_ms();
-        let post = head.append(Post {
+        let post = Post {
             request_id: request.request_id.clone(),
             user: caller.name.clone(),
             display_name: self.staff.display_name(&caller.name)?,
             text: request.text.clone(),
             wall_ms: now_ms,
             ..Post::default()
-        });
+        };
+        let post = head.append(post, self.context.store.era());
         let mut writes = Transaction::default();
         writes
             .put(&post)

@@ -3,8 +3,8 @@
 //! All records are in the lowest-numbered cell. `rooms` decides who is in a room, `model` numbers
 //! messages and counts the unread ones, and `handlers` implements `TeamChatService`.
 //!
-//! Invariant: a message and its room's head change in one transaction, so a room's numbers have no
-//! gaps or repeats.
+//! Invariant: a message and its room's head change in one transaction, so a room's numbers never
+//! repeat. They have gaps only after a restore.
 
 mod handlers;
 mod model;

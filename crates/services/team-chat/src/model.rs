@@ -5,7 +5,7 @@
 
 use proto_api::v1::Refusal;
 use records::Record;
-use service_kit::{Entity, Store, Stored, Timer, Transaction};
+use service_kit::{Entity, Era, Store, Stored, Timer, Transaction};
 
 use crate::stored::{Day, Post, ReadPosition, ReadPositions, RoomHead};
 use crate::v1::TeamMessage;
@@ -110,23 +110,22 @@ impl RoomHead {
     }
 
     /// Makes `post` the room's newest message, and returns it with its room and number.
-    pub(crate) fn append(&mut self, post: Post) -> Post {
+    pub(crate) fn append(&mut self, post: Post, era: Era) -> Post {
         let post = Post {
             room: self.room.clone(),
-            number: self.last_number() + 1,
+            number: era.next(self.last_number()),
             // Nodes' clocks differ, but messages must expire in order.
             wall_ms: post.wall_ms.max(self.last_wall_ms()),
             ..post
         };
         let expires_wall_ms = post.expires_at_ms();
         self.days.retain(|day| post.wall_ms < day.expires_wall_ms);
-        if self
-            .days
-            .last()
-            .is_none_or(|day| day.expires_wall_ms < expires_wall_ms)
-        {
+        let skipped = post.number - self.last_number() - 1;
+        let last_day = self.days.last();
+        if skipped > 0 || last_day.is_none_or(|day| day.expires_wall_ms < expires_wall_ms) {
             self.days.push(Day {
                 first_number: post.number,
+                skipped,
                 expires_wall_ms,
             });
         }
@@ -142,8 +141,10 @@ impl RoomHead {
     pub(crate) fn unread(&self, read: u64, now_ms: u64) -> u64 {
         let oldest = self.days.iter().find(|day| now_ms < day.expires_wall_ms);
         oldest.map_or(0, |day| {
-            let skipped = read.max(day.first_number.saturating_sub(1));
-            self.last_number().saturating_sub(skipped)
+            let after = read.max(day.first_number.saturating_sub(1));
+            let unused = |day: &Day| day.skipped.min(day.first_number.saturating_sub(after + 1));
+            let unused: u64 = self.days.iter().map(unused).sum();
+            self.last_number().saturating_sub(after + unused)
         })
     }
 }
@@ -185,6 +186,10 @@ pub(crate) struct PreviewEraser(pub(crate) Store);
 impl Timer for PreviewEraser {
     fn kind(&self) -> &'static str {
         RoomHead::KIND
+    }
+
+    fn deletes(&self, _due: &Record) -> bool {
+        true
     }
 
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {

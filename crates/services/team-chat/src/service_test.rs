@@ -217,3 +217,14 @@ async fn expired_messages_disappear_and_numbering_continues() {
     assert_eq!(chat.post("sue", "all", "news").await, Ok(3));
     assert_eq!(chat.unread(LI).await, "all=1 team:asia=0");
 }
+
+#[test]
+fn numbers_that_a_restore_skipped_are_not_unread() {
+    let mut head = RoomHead::default();
+    let mut append = |era| head.append(crate::stored::Post::default(), era).number;
+    let era = service_kit::Era::above(1_000_000);
+    let numbers = [Default::default(), Default::default(), era, era].map(&mut append);
+    assert_eq!(numbers, [1, 2, era.number() + 1, era.number() + 2]);
+    let unread = [0, 1, 2, 9, era.number() + 1].map(|read| head.unread(read, 0));
+    assert_eq!(unread, [4, 3, 2, 2, 1]);
+}

@@ -98,14 +98,14 @@ fn report(edit: &mut Edit, request: &v1::ReportProblemRequest) -> Result<(), Ref
 }
 
 /// Checks that a ticket can have one more compensation or follow-up, and returns its number.
-fn next_number(edit: &Edit, what: &str, count: usize) -> Result<u32, Refusal> {
+fn next_number(edit: &Edit, what: &str, numbers: &[u32]) -> Result<u32, Refusal> {
     if edit.ticket.customer.is_empty() {
         return Err(not_allowed(format!(
             "a ticket without a customer cannot have {what}"
         )));
     }
-    match count < ITEMS_MAX {
-        true => Ok(count as u32 + 1),
+    match numbers.len() < ITEMS_MAX {
+        true => Ok(edit.next_number(numbers.last().copied().unwrap_or(0))),
         false => Err(not_allowed(format!(
             "a ticket can have at most {ITEMS_MAX} {what}"
         ))),
@@ -250,7 +250,8 @@ fn compensate(
         .iter()
         .filter(|it| it.state() != CompensationState::Rejected);
     let total = counted.map(|it| it.amount_minor).sum::<u64>() + request.amount_minor;
-    let number = next_number(edit, "compensations", earlier.len())?;
+    let numbers = Vec::from_iter(earlier.iter().map(|other| other.number));
+    let number = next_number(edit, "compensations", &numbers)?;
     let is_within = total <= settings.compensation_limit_minor;
     let is_paid = is_within && payouts.is_some_and(|it| pay_out(edit, it, request.amount_minor));
     let state = match is_paid {
@@ -337,7 +338,8 @@ fn schedule(edit: &mut Edit, request: &v1::ScheduleFollowUpRequest) -> Result<()
         .cloned()
         .unwrap_or_default();
     check::eligible(edit.policy, "user", &user, &edit.ticket.account)?;
-    let number = next_number(edit, "follow-ups", edit.ticket.follow_ups.len())?;
+    let numbers = Vec::from_iter(edit.ticket.follow_ups.iter().map(|other| other.number));
+    let number = next_number(edit, "follow-ups", &numbers)?;
     edit.ticket.follow_ups.push(v1::TicketFollowUp {
         number,
         due_wall_ms: request.due_wall_ms,

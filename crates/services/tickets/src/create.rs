@@ -193,12 +193,9 @@ pub(crate) struct Automatic {
 
 impl Service {
     fn new_record(&self, cell: u32, ticket: &Ticket) -> TicketRecord {
-        let number = ID_NUMBERS.start
-            + self
-                .context
-                .env
-                .random
-                .below(ID_NUMBERS.end - ID_NUMBERS.start);
+        let first = self.context.store.era().number() + ID_NUMBERS.start;
+        let random = &self.context.env.random;
+        let number = first + random.below(ID_NUMBERS.end - ID_NUMBERS.start);
         let ticket_id = model::format_id(cell, number);
         TicketRecord {
             ticket: Some(Ticket {

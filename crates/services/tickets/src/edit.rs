@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 
 use proto_api::v1::{Principal, Refusal, Role};
-use service_kit::{Event, Stored, Transaction};
+use service_kit::{Event, Headroom, Stored, Transaction};
 
 use crate::entities::part_id;
 use crate::model::{Policy, is_supervisor, label, not_allowed, user_of};
@@ -173,9 +173,23 @@ impl<'a> Edit<'a> {
         }
     }
 
+    /// Returns the number after `last` for a timeline entry, a compensation or a follow-up.
+    pub(crate) fn next_number(&self, last: u32) -> u32 {
+        let era = match self.read {
+            Some(_) => self
+                .policy
+                .era
+                .within_created_at(self.ticket.created_wall_ms),
+            None => service_kit::Era::default(),
+        };
+        era.next_u32(last)
+    }
+
     /// Adds a timeline entry by the current actor.
     pub(crate) fn log(&mut self, kind: EntryKind, text: &str) -> &mut TicketEntry {
-        self.record.last_sequence += 1;
+        let sequence = self.next_number(self.record.last_sequence);
+        self.record.skipped_sequences += sequence - self.record.last_sequence - 1;
+        self.record.last_sequence = sequence;
         let at = self.entries.len();
         self.entries.push(TicketEntry {
             sequence: self.record.last_sequence,
@@ -411,7 +425,7 @@ impl<'a> Edit<'a> {
     pub(crate) fn comment(&mut self, comment: &Comment) -> Result<(), Refusal> {
         self.require_editable()?;
         let is_customer = self.actor.kind == ActorKind::Customer;
-        if self.record.last_sequence >= ENTRIES_MAX {
+        if self.record.last_sequence - self.record.skipped_sequences >= ENTRIES_MAX {
             return Err(not_allowed(
                 "the ticket's timeline is full; create a new ticket",
             ));
@@ -512,11 +526,12 @@ impl<'a> Edit<'a> {
             }
             // A status that staff chose before a customer's reply must not bury it.
             Some(fields) if fields.is_empty() => {
-                let has_replied = self.triggers.contains(&RuleTrigger::CustomerReplied);
-                self.ticket.revision += u64::from(has_replied);
+                if self.triggers.contains(&RuleTrigger::CustomerReplied) {
+                    self.ticket.revision = self.policy.era.next(self.ticket.revision);
+                }
             }
             Some(fields) => {
-                self.ticket.revision += 1;
+                self.ticket.revision = self.policy.era.next(self.ticket.revision);
                 self.emit("ticket.updated", &[("changed", &fields.join(","))]);
             }
         }
@@ -584,6 +599,14 @@ impl<'a> Edit<'a> {
         let (ticket, mut record, mut writes) = (self.ticket, self.record, self.writes);
         (record.ticket, record.clock) = (Some(ticket.clone()), Some(self.clock));
         writes.create_or_update(self.read.as_ref(), &record);
+        if let Some(read) = &self.read {
+            // A full store takes no new ticket, but lets staff work on the others and finish them.
+            let is_finished = !ticket.is_active() && read.value.ticket().status != ticket.status;
+            writes.use_headroom(match is_finished {
+                true => Headroom::Reserve,
+                false => Headroom::Traffic,
+            });
+        }
         let id = &ticket.ticket_id;
         for entry in self.entries {
             writes.put(&EntryRecord {

@@ -241,9 +241,13 @@ impl Fixture {
     /// Starts on Thursday at 00:00 UTC. The hours `office` are 09:00 to 17:00 UTC on weekdays, and
     /// only the site `fra` may serve the account `mail-de`.
     pub(crate) fn start() -> Self {
+        Self::with(config::Config::default())
+    }
+
+    pub(crate) fn with(config: config::Config) -> Self {
         let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
         env.clock = Arc::new(clock.clone());
-        let (mut context, memory) = context(env, config::Config::default());
+        let (mut context, memory) = context(env, config);
         let mut routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
         let office = HoursConfig {
             time_zone: "UTC".to_owned(),

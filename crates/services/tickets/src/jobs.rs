@@ -119,6 +119,10 @@ impl Timer for Jobs {
         Job::KIND
     }
 
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(5 * MINUTE_MS)
+    }
+
     async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
         let due = Stored::<Job>::decode(due)?;
         let (mut job, mut writes) = (due.value.clone(), Transaction::default());

@@ -134,6 +134,7 @@ impl Service {
             routing: self.context.cluster.routing_config(),
             staff: self.staff.clone(),
             now_ms: self.now_ms(),
+            era: self.context.store.era(),
         })
     }
 

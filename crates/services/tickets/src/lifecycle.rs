@@ -20,11 +20,21 @@ impl Timer for Lifecycle {
         TicketRecord::KIND
     }
 
+    /// Closing a resolved ticket cannot be undone either.
+    fn deletes(&self, due: &Record) -> bool {
+        Stored::<TicketRecord>::decode(due).is_ok_and(|due| {
+            [TicketStatus::Resolved, TicketStatus::Closed].contains(&due.value.ticket().status())
+        })
+    }
+
     async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
         let (due, policy) = (Stored::<TicketRecord>::decode(due)?, self.0.policy()?);
         let status = due.value.ticket().status();
         if status == TicketStatus::Closed {
-            return self.0.delete(cell, &due).await;
+            self.0.delete(cell, &due).await?;
+            let ticket = due.value.id();
+            tracing::info!(ticket, "retention deleted a closed ticket");
+            return Ok(());
         }
         let mut edit = Edit::new(&policy, due, Actor::system());
         if status == TicketStatus::Resolved {

@@ -16,6 +16,7 @@ use crate::v1::{
 };
 
 /// The numbers in IDs. They are random, so that concurrent creations do not contend for a counter.
+/// The era is added, so that a restored cluster cannot draw the number of a ticket that it has lost.
 pub(crate) const ID_NUMBERS: std::ops::Range<u64> = 10_000_000..100_000_000;
 pub(crate) const ACTIVE: [TicketStatus; 3] =
     [TicketStatus::New, TicketStatus::Open, TicketStatus::Pending];
@@ -150,6 +151,7 @@ pub(crate) struct Policy {
     pub(crate) routing: Option<Arc<RoutingConfig>>,
     pub(crate) staff: Arc<dyn StaffDirectory>,
     pub(crate) now_ms: u64,
+    pub(crate) era: service_kit::Era,
 }
 
 impl Policy {

@@ -107,6 +107,10 @@ impl Timer for Outbox {
         Outgoing::KIND
     }
 
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(RETRY_MAX_MS)
+    }
+
     fn is_outbound(&self) -> bool {
         true
     }

@@ -207,3 +207,25 @@ async fn answered_offline_message_quietly_resolves_its_untouched_ticket() {
             .any(|it| it.event.data.contains(&fact))
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn ticket_can_be_answered_and_resolved_in_a_full_store() {
+    use service_kit::{Headroom, testing::fill};
+    let mut config = config::Config::default();
+    config.records.cell_quota_mib = 1;
+    let fixture = Fixture::with(config);
+    let id = fixture.create(|_| {}).await;
+    let (cell, _) = crate::model::parse_id(&id).unwrap();
+    let store = &fixture.service.context.store;
+    fill(store, cell, Headroom::None).await;
+    let answer = NewComment {
+        text: "We have refunded it.".to_owned(),
+        public: true,
+        ..NewComment::default()
+    };
+    let answered = fixture.update(&id, |update| update.comment = Some(answer));
+    answered.await.unwrap();
+    fill(store, cell, Headroom::Upkeep).await;
+    fixture.move_to(&id, Status::Resolved).await;
+    fixture.move_to(&id, Status::Closed).await;
+}

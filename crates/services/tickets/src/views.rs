@@ -208,7 +208,8 @@ async fn save(
         match views.iter_mut().find(|it| it.view_id == given.view_id) {
             Some(found) if found.revision != given.revision => return Err(conflict("the view")),
             Some(found) => {
-                (view.view_id, view.revision) = (found.view_id.clone(), found.revision + 1);
+                view.view_id.clone_from(&found.view_id);
+                view.revision = service.context.store.era().next(found.revision);
                 *found = view.clone();
             }
             None if given.view_id.is_empty() => views.push(view.clone()),

@@ -148,7 +148,7 @@ impl Service {
                 let message = "someone else changed the thresholds; read them again and retry";
                 return Err(refusal(ErrorReason::Conflict, message));
             }
-            let (thresholds, version) = (request.thresholds, current + 1);
+            let (thresholds, version) = (request.thresholds, store.era().next(current));
             let settings = Settings {
                 thresholds,
                 version,

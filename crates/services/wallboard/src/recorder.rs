@@ -131,6 +131,10 @@ impl Timer for Sampler {
         Sampling::KIND
     }
 
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(2 * SAMPLE_INTERVAL_MS)
+    }
+
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
         let due = Stored::<Sampling>::decode(due)?;
         let now_ms = self.0.env.clock.now_ms();

@@ -27,6 +27,7 @@ const TYPES: &[&str] = &[
     "callback.requested",
     "channel.down",
     "channel.up",
+    "cluster.restored",
     "conversation.abandoned",
     "conversation.assigned",
     "conversation.channel_changed",

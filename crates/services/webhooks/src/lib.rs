@@ -73,8 +73,9 @@ fn register_with(
     sender: Arc<dyn Sender>,
 ) {
     let metrics = Metrics::new(&registry.metrics);
-    let dispatcher = worker::Dispatcher::new(context.clone(), metrics.clone());
-    registry.workers.push(Arc::new(dispatcher));
+    let dispatcher = Arc::new(worker::Dispatcher::new(context.clone(), metrics.clone()));
+    context.problems.add_source(&dispatcher);
+    registry.workers.push(dispatcher);
     registry.timers.push(Arc::new(timers::DeliveryTimer {
         context: context.clone(),
         sender: sender.clone(),

@@ -15,7 +15,7 @@ pub(crate) const ATTEMPTS_MAX: u32 = 11;
 /// The delay after the first attempt. Each further delay is four times as long.
 const FIRST_DELAY: Duration = Duration::from_secs(2);
 /// Maximum delay between two attempts before jitter. It also limits `Retry-After`.
-const DELAY_MAX: Duration = Duration::from_secs(7 * 3_600);
+pub(crate) const DELAY_MAX: Duration = Duration::from_secs(7 * 3_600);
 /// The fraction by which a delay varies in each direction.
 const JITTER: f64 = 0.2;
 /// How long a failed delivery can be replayed, in milliseconds.

@@ -66,6 +66,10 @@ impl Timer for DeliveryTimer {
         Delivery::KIND
     }
 
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(2 * crate::model::DELAY_MAX.as_millis() as u64)
+    }
+
     fn is_outbound(&self) -> bool {
         true
     }
@@ -95,7 +99,7 @@ impl Timer for DeliveryTimer {
             return self.delete(group, &due).await;
         };
         let mut writes = Transaction::default();
-        writes.update(&due, &next);
+        writes.update(&due, &next).use_reserve();
         match store.commit(group, writes).await {
             // A delivery that cannot be rescheduled would be sent again every second.
             Err(refused) if refused.reason() == ErrorReason::RecordQuotaExceeded => {
@@ -132,6 +136,10 @@ impl CleanupTimer {
 impl Timer for CleanupTimer {
     fn kind(&self) -> &'static str {
         RemovedEndpoint::KIND
+    }
+
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(CLEANUP_RETRY_MS)
     }
 
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {

@@ -2,6 +2,7 @@
 //!
 //! Invariant: an endpoint that is down never stalls the worker or fills the group's quota. When its
 //! backlog is full, new deliveries go to its failure list. When that is full too, they are dropped.
+//! If the store itself is full, the events wait in the feed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,7 +10,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use platform::Throttle;
 use proto_api::v1::Refusal;
-use service_kit::{Entity, FeedEvent, ServiceContext, Snapshot, Transaction, Worker, group_name};
+use service_kit::{
+    Entity, FeedEvent, Headroom, ProblemSource, Quota, ServiceContext, Snapshot, Transaction,
+    Worker, group_name,
+};
 
 use crate::event::{self, ITEM_EVENTS};
 use crate::metrics::Metrics;
@@ -67,15 +71,41 @@ impl Dispatcher {
         }
     }
 
+    /// Returns the most failed deliveries that one endpoint may have in a group.
+    fn failed_max(&self, group: u32) -> u64 {
+        (self.context.store.quota_bytes(group) / QUOTA_BYTES_PER_DELIVERY).max(DELIVERIES_MIN)
+    }
+
     fn report_drop(&self, group: u32, endpoint: &Endpoint) {
         self.metrics.dropped.inc();
         if self.log.is_due(LOG_INTERVAL) {
             tracing::error!(
                 group = %group_name(group),
                 webhook = %endpoint.id,
-                "dropped a webhook delivery, because the failure list or the record store is full"
+                "dropped a webhook delivery, because the failure list is full"
             );
         }
+    }
+}
+
+impl ProblemSource for Dispatcher {
+    fn quotas(&self) -> Vec<Quota> {
+        let endpoints = self.context.store.local_control().all::<Endpoint>();
+        let endpoints = endpoints.unwrap_or_default();
+        let quota = |(group, records): (u32, Snapshot)| {
+            let keys = (endpoints.iter()).map(|stored| State::Failed.index_key(&stored.value.id));
+            let failed = keys.map(|key| records.0.find(Delivery::KIND, &key).count());
+            Some(Quota {
+                name: "webhook_failures",
+                scope: group_name(group),
+                used: failed.max()? as u64,
+                limit: self.failed_max(group),
+                advice: "at 100%, a webhook's events are dropped; see `antiphon webhook list`, and \
+                         replay its failures or remove it",
+            })
+        };
+        let led = self.context.store.led_groups();
+        led.into_iter().filter_map(quota).collect()
     }
 }
 
@@ -104,8 +134,7 @@ impl Worker for Dispatcher {
         if endpoints.is_empty() {
             return Ok(());
         }
-        let quota = self.context.store.quota_bytes(group);
-        let failed_max = (quota / QUOTA_BYTES_PER_DELIVERY).max(DELIVERIES_MIN);
+        let failed_max = self.failed_max(group);
         let pending_max = failed_max.min(PENDING_MAX / endpoints.len() as u64);
         let now_ms = self.context.env.clock.now_ms();
         let event = event::to_api(&self.context.cluster_id, group, entry);
@@ -130,10 +159,9 @@ impl Worker for Dispatcher {
                 body: event::cloud_event(&event).to_string(),
                 ..Delivery::default()
             };
-            // Deliveries leave half of the reserved headroom to cursors and audit entries.
-            let fits = records.0.usage().bytes + writes.bytes() < quota + quota / 8;
+            writes.use_headroom(Headroom::Traffic);
             let mut reserve = |state: State, limit: u64| {
-                fits && counts.reserve(records, state.index_key(&endpoint.id), limit)
+                counts.reserve(records, state.index_key(&endpoint.id), limit)
             };
             if reserve(State::Pending, pending_max) {
                 writes.put(&delivery.scheduled(now_ms));

@@ -233,6 +233,10 @@ impl Timer for Generator {
         GenerationJob::KIND
     }
 
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(0)
+    }
+
     /// Runs one job at a time, so that a week is planned against the finished draft of another.
     fn admits(&self, _: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
         running.next().is_none()

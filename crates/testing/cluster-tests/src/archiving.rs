@@ -299,6 +299,13 @@ async fn assert_readable_and_idempotent(
         let other = customer.send(message(id, "another", "hello?"));
         let refused = other.await.expect_err("the conversation is closed");
         assert_eq!(refused.reason, ErrorReason::ConversationClosed);
+        let rate = client::api::RateRequest {
+            conversation_id: id.to_string(),
+            score: 5,
+            ..Default::default()
+        };
+        let refused = customer.rate(rate).await.expect_err("the rating is late");
+        assert!(refused.message.contains("AnswerSurvey"), "{refused}");
         let changed = customer.send(message(id, "the-message", "other"));
         let refused = changed.await.expect_err("the request ID was already used");
         assert_eq!(refused.reason, ErrorReason::RequestIdReused);

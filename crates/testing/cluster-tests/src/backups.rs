@@ -36,7 +36,7 @@ fn destination() -> v1::Destination {
     }
 }
 
-async fn back_up(admin: &Client) -> v1::Backup {
+pub(crate) async fn back_up(admin: &Client) -> v1::Backup {
     let settings = v1::BackupSettings {
         destination: Some(destination()),
         encrypt: true,
@@ -65,13 +65,13 @@ async fn back_up(admin: &Client) -> v1::Backup {
     backup
 }
 
-async fn newest_backup(env: &Env, node: &Node) -> StoredBackup {
+pub(crate) async fn newest_backup(env: &Env, node: &Node) -> StoredBackup {
     let key = backup::RecoveryKey::first_of(node.cluster_key()).unwrap();
     let sources = Sources::open(env, &[destination()], "").await.unwrap();
     sources.backup(None, key).await.unwrap()
 }
 
-fn node_config(at: usize, data: &str) -> Config {
+pub(crate) fn node_config(at: usize, data: &str) -> Config {
     let mut config = config(&options(), at);
     config.node.data_dir = format!("/cluster/{data}");
     config

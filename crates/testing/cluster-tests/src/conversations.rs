@@ -48,8 +48,8 @@ pub(crate) async fn formed(env: &Env, wan: bool) -> DevCluster {
     formed_with(env, options).await
 }
 
-/// Returns options for tests that span hours of virtual time. Heartbeats are four times less
-/// frequent, so the tests run that much faster.
+/// Returns options for tests that span hours of virtual time. Heartbeats are half as frequent, so
+/// the tests run faster.
 pub(crate) fn slow_heartbeat_options() -> DevOptions {
     DevOptions {
         profile: Some(TimingProfile::Global),

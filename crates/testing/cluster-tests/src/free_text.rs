@@ -30,6 +30,7 @@ const NOT_FREE_TEXT: &[&str] = &[
     "offer_id",
     "page_token",
     "pool",
+    "profile",
     "queue",
     "request_id",
     "requested_by",

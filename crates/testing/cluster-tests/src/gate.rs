@@ -236,6 +236,43 @@ async fn is_trusted(env: &Env, address: &str, ca_pem: &str) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
+async fn certificate_that_is_about_to_expire_is_a_problem_until_it_is_replaced() {
+    let env = memory::env(2);
+    let mut params = rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+    let now = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_millis(env.clock.now_ms());
+    params.not_after = now + Duration::from_secs(3 * 86_400);
+    let key = rcgen::KeyPair::generate().unwrap();
+    install(
+        &env,
+        &params.self_signed(&key).unwrap().pem(),
+        &key.serialize_pem(),
+    )
+    .await;
+    let mut config = Config::default();
+    config.site.name = "fra".to_owned();
+    config.node.data_dir = "/fra".to_owned();
+    config.limits.log_segment_mib = 1;
+    config.tls.cert_file = "/tls/chain.pem".to_owned();
+    config.tls.key_file = "/tls/key.pem".to_owned();
+    server::init(&config, &env, Default::default())
+        .await
+        .unwrap();
+    let node = server::run(config, env.clone()).await.unwrap();
+    let is_reported = || {
+        let problems = node.service_context().problems.list();
+        problems
+            .iter()
+            .any(|problem| problem.contains("certificate expires within 3 days"))
+    };
+    assert!(is_reported());
+
+    let renewed = certificate();
+    install(&env, &renewed.0, &renewed.1).await;
+    sleep(Duration::from_secs(3)).await;
+    assert!(!is_reported());
+}
+
+#[tokio::test(start_paused = true)]
 async fn certificate_is_reloaded_unless_the_new_files_are_invalid() {
     // The node checks the files every 2 s.
     const RELOAD_WAIT: Duration = Duration::from_secs(3);

@@ -92,13 +92,6 @@ async fn site_or_profile_mismatch_is_refused() {
         error.starts_with("site.name is \"fra\" in the configuration but \"sha\""),
         "{error}"
     );
-    let mut other = config("sha");
-    other.cluster.profile = "global".to_owned();
-    let error = startup_error(other, &env).await.to_string();
-    assert!(
-        error.starts_with("cluster.profile is \"global\""),
-        "{error}"
-    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -88,7 +88,10 @@ impl FaultInjector {
         let busy = self.active.iter().any(|(_, active)| {
             let is_cluster_wide = matches!(
                 fault.kind,
-                FaultKind::Blackout | FaultKind::ArchivesFull | FaultKind::Drain
+                FaultKind::Blackout
+                    | FaultKind::ArchivesFull
+                    | FaultKind::Drain
+                    | FaultKind::FarClock
             );
             let alike = active.kind == fault.kind || (stalls(active.kind) && stalls(fault.kind));
             alike && (active.node == node || is_cluster_wide)
@@ -268,7 +271,7 @@ impl FaultInjector {
             FaultKind::ArchivesFull => reject_archive_writes(cluster, false),
             FaultKind::Freeze if world.is_frozen(host) => world.wake(host),
             FaultKind::Freeze | FaultKind::Join | FaultKind::Leave => {}
-            FaultKind::Clock => world
+            FaultKind::Clock | FaultKind::FarClock => world
                 .clock(host)
                 .set_offset_ms(params.clock_offsets_ms[fault.node]),
             FaultKind::Drift => world.set_drift_ppm(host, params.drifts_ppm[fault.node]),
@@ -342,6 +345,7 @@ impl FaultInjector {
                 let off_ms = signed_offset(fault.draw, CLOCK_OFFSET_MS_MAX);
                 world.clock(host).set_offset_ms(off_ms);
             }
+            FaultKind::FarClock => world.clock(host).set_offset_ms(years_offset_ms(fault.draw)),
             FaultKind::Drift => world.set_drift_ppm(host, signed_offset(fault.draw, DRIFT_PPM_MAX)),
             FaultKind::SlowDisk
             | FaultKind::SyncFails
@@ -388,6 +392,12 @@ fn resolve_targets(cluster: &Cluster, fault: &Fault) -> Fault {
 /// Maps the random value `draw` to an offset in `-max..=max`.
 fn signed_offset(draw: u64, max: u64) -> i64 {
     (draw % (2 * max + 1)) as i64 - max as i64
+}
+
+/// Maps the random value `draw` to a clock offset of whole years, mostly ahead.
+fn years_offset_ms(draw: u64) -> i64 {
+    const YEAR_MS: i64 = 365 * 86_400_000;
+    [1, 2, 10, -2][(draw % 4) as usize] * YEAR_MS
 }
 
 /// Makes the fault's host lose power within its next `OPERATIONS_MAX` disk operations.

@@ -38,7 +38,7 @@
 //! | `node_ids_unique` | Node IDs are not reused after disk loss. |
 //! | `rollback_detected` | A node on a rolled-back disk never serves. |
 //! | `proposal_term` | Proposals are appended only in their own term. |
-//! | `records_consistent` | Transactions are durable, unique keys unique, and workers miss no event. |
+//! | `records_consistent` | Records last until they expire, unique keys stay unique, and workers miss no event. |
 //! | `no_panics` | Nothing panics and no command fails in the state machine. |
 //! | `disconnects_detected` | Customer disconnects are detected. |
 //! | `credentials` | Valid tokens are accepted, and revoked API keys are refused. |

@@ -117,7 +117,7 @@ impl RunParams {
         let unstaffed = Some(closed as usize).filter(|site| !one_cell && *site < sites.len());
         let (profile, delay_us, jitter_us_max) = match far {
             true => (TimingProfile::Global, (20_000, 110_000), 20_000),
-            false => (TimingProfile::Lan, (200, 2_000), 1_000),
+            false => (near_profile(&independent(0xded1)), (200, 2_000), 1_000),
         };
         Self {
             seed: options.seed,
@@ -182,6 +182,11 @@ fn draw_sites(random: &Random, requested: Option<usize>) -> (Vec<usize>, bool) {
     // Requested sites are all present from the start.
     let spare = count > requested.unwrap_or(3) || sites.last().is_some_and(|nodes| *nodes > 1);
     (sites, spare)
+}
+
+/// Returns one of the timing profiles for sites that are close together.
+fn near_profile(random: &Random) -> TimingProfile {
+    [TimingProfile::Dedicated, TimingProfile::Lan][random.below(2) as usize]
 }
 
 /// Returns a clock error for each node. All are zero for half of the seeds, and otherwise each is

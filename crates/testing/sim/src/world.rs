@@ -26,7 +26,7 @@ use platform::memory::{ConstantUsage, MemoryDisk, MemoryIndexes};
 use platform::{Compute, Env, Executor, Random, Tracer};
 use tokio::runtime::Runtime;
 
-pub use clock::SimClock;
+pub use clock::{BEGIN_MS, SimClock};
 pub use net::{Link, MILLION, Net, NetworkStats, address};
 pub use pipe::HostId;
 

@@ -128,7 +128,6 @@ impl CellFixture {
             view,
             routing_config: newest,
             faults: faults.clone(),
-            interrupted_after_ms: 300,
             archives,
             stop: stop.token().clone(),
         });

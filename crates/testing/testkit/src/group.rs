@@ -149,6 +149,10 @@ impl Group<Reply> for LocalGroup {
         Some(chain_at(index))
     }
 
+    fn leader_lease(&self) -> std::time::Duration {
+        std::time::Duration::from_millis(300)
+    }
+
     fn status(&self) -> GroupStatus {
         GroupStatus {
             term: self.leadership.borrow().term,

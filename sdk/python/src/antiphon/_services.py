@@ -36,6 +36,8 @@ class ClusterService(Service[C]):
     get_log_level = Unary("GetLogLevel", api.GetLogLevelRequest, api.GetLogLevelResponse, repeatable=True)
     set_log_level = Unary("SetLogLevel", api.SetLogLevelRequest, api.SetLogLevelResponse)
     reload_config = Unary("ReloadConfig", api.ReloadConfigRequest, api.ReloadConfigResponse)
+    confirm_clock = Unary("ConfirmClock", api.ConfirmClockRequest, api.ConfirmClockResponse)
+    set_timing_profile = Unary("SetTimingProfile", api.SetTimingProfileRequest, api.SetTimingProfileResponse)
     get_support_bundle = Unary("GetSupportBundle", api.GetSupportBundleRequest, api.GetSupportBundleResponse, repeatable=True)
     list_spooled_messages = Unary("ListSpooledMessages", api.ListSpooledMessagesRequest, api.ListSpooledMessagesResponse, repeatable=True)
     drop_spooled_message = Unary("DropSpooledMessage", api.DropSpooledMessageRequest, api.DropSpooledMessageResponse)

@@ -121,6 +121,8 @@ ReportInterval = Literal["REPORT_INTERVAL_UNSPECIFIED", "REPORT_INTERVAL_QUARTER
     "REPORT_INTERVAL_HOUR_OF_WEEK"]
 ReportUnit = Literal["REPORT_UNIT_UNSPECIFIED", "REPORT_UNIT_COUNT", "REPORT_UNIT_SECONDS",
     "REPORT_UNIT_RATIO"]
+ReportGapCause = Literal["REPORT_GAP_CAUSE_UNSPECIFIED", "REPORT_GAP_CAUSE_DELAYED",
+    "REPORT_GAP_CAUSE_LOST", "REPORT_GAP_CAUSE_DELETED"]
 FieldKind = Literal["FIELD_KIND_UNSPECIFIED", "FIELD_KIND_TEXT", "FIELD_KIND_NUMBER",
     "FIELD_KIND_DATE", "FIELD_KIND_CHOICE"]
 RuleTrigger = Literal["RULE_TRIGGER_UNSPECIFIED", "RULE_TRIGGER_MATCHED",
@@ -521,6 +523,7 @@ class GetStatusResponse(Model):
     answered_by: str = ""
     wall_ms: int = 0
     abandoned_cells: Sequence[AbandonedCell] = ()
+    notes: Sequence[str] = ()
 
 class AbandonedCell(Model):
     cell: str = ""
@@ -547,6 +550,7 @@ class NodeView(Model):
     journal: JournalView = UNSET
     drill: DrillView = UNSET
     identity_conflict: IdentityConflict = "IDENTITY_CONFLICT_UNSPECIFIED"
+    unconfirmed_wall_ms: int = 0
 
 class DrillView(Model):
     started_wall_ms: int = 0
@@ -748,6 +752,20 @@ class DropSpooledMessageRequest(Model):
 class DropSpooledMessageResponse(Model):
     node: str = ""
     dropped: bool = False
+
+class ConfirmClockRequest(Model):
+    node: str = ""
+
+class ConfirmClockResponse(Model):
+    node: str = ""
+    wall_ms: int = 0
+
+class SetTimingProfileRequest(Model):
+    request_id: str = ""
+    profile: str = ""
+
+class SetTimingProfileResponse(Model):
+    profile: str = ""
 
 class ReloadConfigRequest(Model):
     node: str = ""
@@ -1031,6 +1049,7 @@ class ConversationSummary(Model):
     close_reason: str = ""
     asynchronous: bool = False
     callback_offered: bool = False
+    item_count: int = 0
 
 class Indicator(Model):
     author: Author = UNSET
@@ -2156,6 +2175,7 @@ class Backup(Model):
     recovery_key_id: str = ""
     verification: VerificationState = "VERIFICATION_STATE_UNSPECIFIED"
     verified_wall_ms: int = 0
+    unmarked_url: str = ""
 
 class GetBackupSettingsRequest(Model): ...
 
@@ -2176,6 +2196,7 @@ class SetBackupSettingsResponse(Model): ...
 class CreateBackupRequest(Model):
     request_id: str = ""
     full: bool = False
+    adopt_url: str = ""
 
 class CreateBackupResponse(Model):
     backup_id: str = ""
@@ -2365,6 +2386,7 @@ class Channel(Model):
     since_wall_ms: int = 0
     sites: Sequence[SiteHealth] = ()
     fallback_accounts: Sequence[str] = ()
+    inbound_error: str = ""
 
 class SiteHealth(Model):
     site: str = ""
@@ -2436,6 +2458,7 @@ class TestChannelResponse(Model):
     probes: Sequence[ProbeResult] = ()
     sent: bool = False
     send_error: str = ""
+    inbound_error: str = ""
 
 class ListRejectedMessagesRequest(Model):
     account: str = ""
@@ -3891,6 +3914,13 @@ class RunReportResponse(Model):
     total: ReportLine = UNSET
     missing_sites: Sequence[str] = ()
     has_sample: bool = False
+    gaps: Sequence[ReportGap] = ()
+
+class ReportGap(Model):
+    site: str = ""
+    cause: ReportGapCause = "REPORT_GAP_CAUSE_UNSPECIFIED"
+    from_wall_ms: int = 0
+    to_wall_ms: int = 0
 
 class ExportReportRequest(Model):
     query: ReportQuery = UNSET
@@ -3899,6 +3929,7 @@ class ExportReportResponse(Model):
     csv: str = ""
     missing_sites: Sequence[str] = ()
     has_sample: bool = False
+    gaps: Sequence[ReportGap] = ()
 
 class ListRisingTopicsRequest(Model):
     query: ReportQuery = UNSET
@@ -3912,6 +3943,7 @@ class ListRisingTopicsResponse(Model):
     topics: Sequence[RisingTopic] = ()
     missing_sites: Sequence[str] = ()
     has_sample: bool = False
+    gaps: Sequence[ReportGap] = ()
 
 class DrillDownReportRequest(Model):
     query: ReportQuery = UNSET
@@ -3939,6 +3971,7 @@ class DrillDownReportResponse(Model):
     total: int = 0
     next_page_token: str = ""
     missing_sites: Sequence[str] = ()
+    gaps: Sequence[ReportGap] = ()
 
 class ReportSubscription(Model):
     name: str = ""

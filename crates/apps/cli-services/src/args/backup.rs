@@ -13,6 +13,10 @@ pub enum ClusterBackupCommand {
         /// Upload all data again, instead of referring to what earlier backups have stored.
         #[arg(long)]
         full: bool,
+        /// Accept the destination at this URL although it lacks its mark, because its disk or bucket
+        /// was replaced on purpose.
+        #[arg(long, value_name = "URL")]
+        adopt: Option<String>,
         /// Return as soon as the backup has started.
         #[arg(long)]
         no_wait: bool,

@@ -112,6 +112,33 @@ pub enum NodeCommand {
         #[arg(long = "with", value_name = "NODE")]
         replacement: String,
     },
+    /// Tell a single node that its machine's clock is right, after the clock has jumped.
+    ///
+    /// The node adopts that time, and deletes the data that has expired by it.
+    ConfirmClock {
+        /// Do not ask for confirmation.
+        #[arg(long, short)]
+        yes: bool,
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct ProfileArgs {
+    #[command(subcommand)]
+    pub command: ProfileCommand,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum ProfileCommand {
+    /// Change the timing profile of all nodes, without a restart. `antiphon status` shows it.
+    Set {
+        /// The new profile.
+        profile: super::ProfileArg,
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
 }
 
 #[derive(Debug, Args)]

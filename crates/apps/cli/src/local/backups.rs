@@ -68,7 +68,7 @@ pub fn failure(error: BackupError) -> CliError {
         BackupError::Io(error) if error.kind() == ErrorKind::InvalidInput => {
             ("FIELD_INVALID", "the same command with --help")
         }
-        BackupError::Io(_) | BackupError::Cluster(_) => {
+        BackupError::Io(_) | BackupError::Cluster(_) | BackupError::Unmarked(_) => {
             let hint =
                 "the same command again; after a failed restore, empty the data directory first";
             return CliError::new(error.to_string()).with_hint(hint);

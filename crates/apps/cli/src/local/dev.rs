@@ -85,7 +85,7 @@ async fn run(
         biased;
         () = signals.next() => None,
         is_new_demo = prepare(&args, &dev) => Some(Ok(is_new_demo)),
-        error = dev.failure() => Some(Err(CliError::new(error.to_string()))),
+        error = dev.failure() => Some(Err(node_failure(error))),
     };
     let result = match ready {
         None => Ok(Exit::Ok),
@@ -151,7 +151,7 @@ async fn run_until_signal(
     let result = tokio::select! {
         biased;
         () = signals.next() => Ok(Exit::Ok),
-        error = dev.failure() => Err(CliError::new(error.to_string())),
+        error = dev.failure() => Err(node_failure(error)),
     };
     drop(demo);
     result

@@ -189,7 +189,13 @@ fn check_profile(expected: &str, (took, member): (Duration, &str)) -> PreflightF
     let profiles = server::timing_profiles();
     let rtt_text = format!("round-trip time to {member}: {} ms", took.as_millis());
     let fits = profiles.iter().find(|(_, max_rtt)| took <= *max_rtt);
-    let known = profiles.iter().find(|(name, _)| *name == expected);
+    // `dedicated` supports the same latency as `lan`.
+    let alias = if expected == "dedicated" {
+        "lan"
+    } else {
+        expected
+    };
+    let known = profiles.iter().find(|(name, _)| *name == alias);
     let (verdict, details) = match (fits, known) {
         (None, _) => {
             let details =
@@ -200,7 +206,7 @@ fn check_profile(expected: &str, (took, member): (Duration, &str)) -> PreflightF
             let max_rtt = max_rtt.as_millis();
             let details = format!(
                 "profile {name} supports at most {max_rtt} ms, so expect unnecessary leader \
-                 elections; create the cluster with antiphon init --profile {fits}"
+                 elections; choose {fits} with antiphon init --profile or antiphon profile set"
             );
             (CheckOutcome::Warning, details)
         }
@@ -357,7 +363,7 @@ mod tests {
         let (verdict, details) = evaluate("lan", 50);
         assert_eq!(verdict, CheckOutcome::Warning);
         assert!(
-            details.ends_with("antiphon init --profile regional"),
+            details.contains("choose regional with antiphon init --profile"),
             "{details}"
         );
         assert_eq!(evaluate("global", 400).0, CheckOutcome::Warning);

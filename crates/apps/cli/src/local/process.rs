@@ -60,7 +60,7 @@ pub fn run(
     if is_rolled_back && config.node.replace_damaged {
         failure = run_node()?;
     }
-    failure.map_or(Ok(Exit::Ok), |error| Err(CliError::new(error.to_string())))
+    failure.map_or(Ok(Exit::Ok), |error| Err(node_failure(error)))
 }
 
 /// Installs the node's logger as the global tracing subscriber.

@@ -10,7 +10,7 @@ use cli_core::date;
 use cli_core::output::sanitize;
 use cli_core::table::{
     format_clock, format_duration, format_number, format_percent, new_table, or_dash, pluralize,
-    render_table,
+    render_table, truncate,
 };
 use cli_core::terminal::Terminal;
 use client::api::{self, Health};
@@ -92,10 +92,14 @@ fn archive_has_problem(archive: &api::ArchiveView) -> bool {
 fn describe_healthy(groups: &[api::GroupView]) -> String {
     let nodes = groups.iter().map(|group| group.tolerated_node_failures);
     let sites = groups.iter().map(|group| group.tolerated_site_failures);
+    let (nodes, sites) = (nodes.min().unwrap_or(0), sites.min().unwrap_or(0));
+    if nodes == 0 {
+        return "OK - healthy; tolerates no failure".to_owned();
+    }
     format!(
         "OK - healthy; tolerates the loss of {} or {}",
-        pluralize(nodes.min().unwrap_or(0).into(), "node", "nodes"),
-        pluralize(sites.min().unwrap_or(0).into(), "site", "sites")
+        pluralize(nodes.into(), "node", "nodes"),
+        pluralize(sites.into(), "site", "sites")
     )
 }
 
@@ -128,6 +132,13 @@ fn render_header(status: &api::GetStatusResponse, terminal: Terminal) -> String 
     let mut text = format!("{first}{}    {state}\n", terminal.heading("STATE"));
     for more in status.problems.iter().skip(1) {
         text.push_str(&format!("         {}\n", terminal.warn(more)));
+    }
+    for note in &status.notes {
+        text.push_str(&format!(
+            "{}     {}\n",
+            terminal.heading("NOTE"),
+            sanitize(note)
+        ));
     }
     text
 }
@@ -230,7 +241,8 @@ fn nodes(status: &api::GetStatusResponse, terminal: Terminal) -> String {
         let if_reachable = |text: String| if node.reachable { text } else { "-".to_owned() };
         let state = match (node.reachable, node.problems.first()) {
             (false, _) => terminal.bad("x unreachable"),
-            (true, Some(problem)) => terminal.warn(&format!("! {problem}")),
+            // The full text is at the top.
+            (true, Some(problem)) => terminal.warn(&format!("! {}", truncate(problem, 40))),
             (true, None) => terminal.good("o up"),
         };
         table.add_row([

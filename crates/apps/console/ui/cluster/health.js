@@ -125,6 +125,8 @@ export function situationOf(status) {
     { kind: "recovering", sites: sites("recovering") },
   ];
   const worst = candidates.find((it) => (it.sites ?? it.nodes ?? it.groups)?.length);
-  if (!worst && allSites.length < SITES_MIN) return { kind: status.nodes.length === 1 ? "singleNode" : "fewSites" };
-  return worst ?? { kind: status.health === "HEALTH_OK" ? "fine" : "warnings" };
+  if (worst) return worst;
+  if (status.health !== "HEALTH_OK") return { kind: "warnings" };
+  if (allSites.length < SITES_MIN) return { kind: status.nodes.length === 1 ? "singleNode" : "fewSites" };
+  return { kind: "fine" };
 }

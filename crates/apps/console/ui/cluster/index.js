@@ -17,6 +17,7 @@ import { t } from "./messages.js";
 import { Sites } from "./sites.js";
 import { pollStatus, useStatus } from "./status.js";
 import { Headline, Survivability, Warnings } from "./summary.js";
+import { ChangeProfile, ClockBanner } from "./timing.js";
 import { UpgradeCard } from "./upgrade.js";
 
 /** @typedef {import("./health.js").Status} Status */
@@ -44,7 +45,7 @@ function Facts({ status }) {
     [t("answeredBy"), status.answeredBy],
   ];
   return html`<section class="card" aria-labelledby="cluster-facts">
-    <header><h2 id="cluster-facts">${t("details")}</h2></header>
+    <header><h2 id="cluster-facts">${t("details")}</h2><${ChangeProfile} status=${status} /></header>
     <dl class="body facts sm">${facts.map(([label, value = ""]) => html`<dt>${label}</dt><dd class="clip">${plain(value)}</dd>`)}</dl>
     <footer class="soft">${t("roundTripNote", { node: status.answeredBy })}</footer>
   </section>`;
@@ -59,7 +60,7 @@ export function Screen() {
     <header class="bar"><h1>${t("cluster")}</h1>${query.data && html`<${Overview} status=${query.data} isStale=${isStale} />`}</header>
     ${whenLoaded(query, (status) => html`<div class="content">
         <div class="column">
-          <${ErrorBanner} error=${query.error} /><${RestoredBanner} query=${backups} />
+          <${ErrorBanner} error=${query.error} /><${RestoredBanner} query=${backups} /><${ClockBanner} status=${status} />
           <${Headline} status=${status} /><${Sites} status=${status} /><${Groups} status=${status} /><${DrillCard} status=${status} />
         </div>
         <div class="column aside">

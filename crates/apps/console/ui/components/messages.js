@@ -18,7 +18,7 @@ export const t = translator({
   loadFailed: { en: "This did not load", de: "Laden fehlgeschlagen", "zh-Hans": "加载失败", "zh-Hant": "載入失敗" },
   loading: { en: "Loading", de: "Wird geladen", "zh-Hans": "正在加载", "zh-Hant": "正在載入" },
   notPermitted: { en: "You do not have access", de: "Sie haben keinen Zugriff", "zh-Hans": "您没有访问权限", "zh-Hant": "您沒有存取權限" },
-  partial: { en: "Some data is missing, because {cells} did not answer.", de: "Einige Daten fehlen, weil {cells} nicht geantwortet hat.", "zh-Hans": "{cells} 未响应，部分数据缺失。", "zh-Hant": "{cells} 未回應，部分資料缺漏。" },
+  partial: { en: "Some data is missing, because {cells} did not answer or did not record it.", de: "Einige Daten fehlen, weil {cells} nicht geantwortet oder sie nicht erfasst hat.", "zh-Hans": "{cells} 未响应或未记录，部分数据缺失。", "zh-Hant": "{cells} 未回應或未記錄，部分資料缺漏。" },
   retry: { en: "Try again", de: "Erneut versuchen", "zh-Hans": "重试", "zh-Hant": "重試" },
   sampleData: { en: "Sample data", de: "Beispieldaten", "zh-Hans": "示例数据", "zh-Hant": "範例資料" },
   save: { en: "Save", de: "Speichern", "zh-Hans": "保存", "zh-Hant": "儲存" },

@@ -87,7 +87,7 @@ function onConversation({ conversation: summary, items, notes }) {
 /** @param {api.ConversationItem} added */
 function onItem({ conversationId: id, item }) {
   const work = findWork(id);
-  if (!work || !item || Number(item.sequence) <= work.items.length) return;
+  if (!work || !item || Number(item.sequence) <= Number(work.items.at(-1)?.sequence ?? 0)) return;
   const stopsTimer = work.warning === "WARNING_FIRST_REPLY" ? item.message?.author?.kind === "KIND_AGENT" : !!item.message;
   update(id, () => ({
     items: [...work.items, item],
@@ -99,7 +99,7 @@ function onItem({ conversationId: id, item }) {
 
 /** @param {api.ConversationNote} added */
 function onNote({ conversationId: id, note }) {
-  update(id, ({ notes }) => (note && Number(note.number) > notes.length ? { notes: [...notes, note] } : {}));
+  update(id, ({ notes }) => (note && Number(note.number) > Number(notes.at(-1)?.number ?? 0) ? { notes: [...notes, note] } : {}));
 }
 
 /** @param {api.ConversationIndicator} event */

@@ -8,6 +8,7 @@ import { connection } from "../lib/connection.js";
 import { UNKNOWN, dateTime } from "../lib/format.js";
 import { html } from "../lib/preact.js";
 import { usePages } from "../settings/kit/list.js";
+import { GapBanners } from "./gaps.js";
 import { hourText, keyText, valueText } from "./labels.js";
 import { t } from "./messages.js";
 import { filterOf } from "./state.js";
@@ -38,7 +39,7 @@ export function DrillDown({ view, measure, scope: { fromWallMs, toWallMs, hourOf
     ${!isCount && html`<td class="n">${own(it.values[measure.id])}</td>`}
   </tr>`;
   return html`<${Dialog} wide title=${measure.name} description=${description} onClose=${() => setQuery({ drill: "" })}>
-    ${whenLoaded(query, ({ conversations, total, missingSites }) => html`<${PartialBanner} cells=${missingSites} />
+    ${whenLoaded(query, ({ conversations, total, missingSites, gaps }) => html`<${PartialBanner} cells=${missingSites} /><${GapBanners} gaps=${gaps} />
       ${conversations.length === 0 ? html`<${Empty} icon="messages-square" title=${t("noData")} />` : html`<div class="card">
         <div class="rows" role="region" aria-label=${measure.name} tabindex="0"><table class="table">
           <thead><tr>

@@ -12,6 +12,7 @@ import { html, useEffect } from "../lib/preact.js";
 import { CurrentDialog, showDialog } from "../settings/kit/dialogs.js";
 import { Controls } from "./controls.js";
 import { DrillDown } from "./drill-down.js";
+import { GapBanners, gapText } from "./gaps.js";
 import { agentNames, translated } from "./labels.js";
 import { t } from "./messages.js";
 import { Breakdown, HeatMap, RisingTopics, Tiles, Trend } from "./panels.js";
@@ -26,9 +27,10 @@ const useReport = (query, compare = false) =>
 
 /** @param {import("./state.js").View} view */
 async function exportTable({ tableQuery: query }) {
-  const { csv, missingSites } = await connection.call("ReportService/ExportReport", { query });
+  const { csv, missingSites, gaps } = await connection.call("ReportService/ExportReport", { query });
   saveCsv(csv, `report-${query.fromDate}-${query.toDate}.csv`);
   if (missingSites.length > 0) toast(common("partial", { cells: missingSites.join(", ") }), "bad");
+  if (gaps[0]) toast(gapText(gaps[0]), "bad");
 }
 
 /** @param {AbortSignal} signal */
@@ -61,6 +63,7 @@ export function Screen() {
       <${Controls} view=${view} />
       <${ErrorBanner} error=${exporting.error ?? all.find(({ data, error }) => data && error)?.error} />
       <${PartialBanner} cells=${[...new Set(all.flatMap(({ data }) => data?.missingSites ?? []))]} />
+      <${GapBanners} gaps=${all.flatMap(({ data }) => data?.gaps ?? [])} />
       ${whenLoaded(catalog, () => whenLoaded(trend, ({ rows, total }) => html`
         <${Tiles} measures=${measures} selected=${measure} total=${total} />
         <${Trend} view=${view} measure=${measure} rows=${rows} />

@@ -9,11 +9,16 @@ import { storedSignal } from "../lib/storage.js";
 
 /** What the server does not store. `read` and `readByAgent` are sequence numbers. `answeredMs` makes the other tabs reload the survey. */
 const BLANK = { id: "", read: 0, readByAgent: 0, isDescribed: false, answeredMs: 0, isSurveySkipped: false };
+/** After a restore, the next item of an existing conversation is numbered 1 plus a multiple of this. */
+const ERA_STEP = 100_000;
 const TYPING_REPEAT_MS = 3_000;
 const TYPING_EXPIRY_MS = 6_000;
 
 /** @param {api.CustomerTranscriptItem} item */
 export const isFromCustomer = (item) => item.message?.author?.kind === "KIND_CUSTOMER";
+
+/** Returns true if no item lies between two sequence numbers. @param {number} last @param {number} next */
+const follows = (last, next) => next === last + 1 || next % ERA_STEP === 1;
 
 export class Conversation {
   summary = signal(/** @type {api.CustomerConversationSummary | undefined} */ (undefined));
@@ -27,7 +32,7 @@ export class Conversation {
   hasEnded = computed(() => /WRAP_UP|CLOSED|ABANDONED/.test(this.summary.value?.state ?? ""));
   /** The agent who joined most recently. */
   agent = computed(() => this.items.value.findLast((item) => item.change?.kind === "KIND_JOINED")?.change?.by);
-  unread = computed(() => this.items.value.slice(this.shared.value.read).filter((item) => item.message && !isFromCustomer(item)).length);
+  unread = computed(() => this.items.value.filter((item) => Number(item.sequence) > this.shared.value.read && item.message && !isFromCustomer(item)).length);
   /** The sequence number up to which staff have read. Receipts are not stored, but a reply implies one. */
   readByAgent = computed(() => {
     const reply = this.items.value.findLast((item) => item.message && !isFromCustomer(item));
@@ -76,21 +81,24 @@ export class Conversation {
   async #follow(conversationId, following) {
     /** @type {api.CustomerTranscriptItem[]} */
     const received = [];
+    const cursor = () => Number(received.at(-1)?.sequence ?? 0);
     while (!following.signal.aborted) {
       const attempt = new AbortController();
       /** @param {api.StreamConversationResponse} response */
       const onResponse = ({ welcome, summary = welcome?.conversation, item, indicator }) => batch(() => {
         if (summary) this.summary.value = summary;
         if (indicator) this.#onIndicator(indicator);
-        if (item && Number(item.sequence) > received.length + 1) return attempt.abort();
-        if (item && Number(item.sequence) > received.length) received.push(item);
+        if (item && Number(item.sequence) > cursor()) {
+          if (!follows(cursor(), Number(item.sequence))) return attempt.abort();
+          received.push(item);
+        }
         if (item && !isFromCustomer(item)) this.typist.value = undefined;
         // A backlog is rendered once, when it is complete.
-        if (received.length < Number(this.summary.peek()?.lastSequence)) return;
+        if (cursor() < Number(this.summary.peek()?.lastSequence)) return;
         if (received.length !== this.items.peek().length) this.items.value = [...received];
         if (this.hasEnded.peek()) following.abort();
       });
-      const request = () => ({ start: { conversationId, cursor: received.length } });
+      const request = () => ({ start: { conversationId, cursor: cursor() } });
       const signal = AbortSignal.any([following.signal, attempt.signal]);
       const error = await connection.stream("ConversationService/StreamConversation", request, onResponse, signal).catch((it) => it);
       if (following.signal.aborted) return;
@@ -112,7 +120,7 @@ export class Conversation {
 
   /** Records that the customer has seen the whole transcript. */
   markRead() {
-    const read = this.items.peek().length;
+    const read = Number(this.items.peek().at(-1)?.sequence ?? 0);
     if (read <= this.shared.peek().read) return;
     const hasNews = this.unread.peek() > 0;
     this.update({ read });

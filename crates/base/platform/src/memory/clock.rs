@@ -1,7 +1,7 @@
 //! A manually controlled wall clock.
 //!
-//! Only [`ManualClock::advance_ms`] changes the time. Use `tokio::time::pause` to control monotonic
-//! time.
+//! Only the methods of [`ManualClock`] change the time. Use `tokio::time::pause` to control
+//! monotonic time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -30,10 +30,20 @@ impl ManualClock {
     pub fn advance_ms(&self, by_ms: u64) {
         self.now_ms.fetch_add(by_ms, Ordering::SeqCst);
     }
+
+    /// Sets the clock to a time in Unix milliseconds, which may be earlier.
+    pub fn set_ms(&self, now_ms: u64) {
+        self.now_ms.store(now_ms, Ordering::SeqCst);
+    }
 }
 
 impl WallClock for ManualClock {
     fn now_ms(&self) -> u64 {
         self.now_ms.load(Ordering::SeqCst)
+    }
+
+    /// Advancing this clock stands for the passing of time, and is not a jump.
+    fn steady_ms(&self, _origin: tokio::time::Instant) -> u64 {
+        self.now_ms() - START_MS
     }
 }

@@ -75,7 +75,7 @@ pub(crate) async fn open(
         address: address.clone(),
         reason,
     };
-    let within = transport.identity.profile.dial_deadline();
+    let within = transport.profile().dial_deadline();
     let dialing = ConnPurpose::Consensus.dial_with_retry(&*transport.env.network, &address, within);
     let conn = dialing
         .await
@@ -140,7 +140,7 @@ fn hello(transport: &Transport, peer: u64, kind: PeerChannel) -> pb::ExchangeReq
             cluster_id: identity.cluster_id.clone(),
             from_node: identity.node_id,
             to_node: peer,
-            profile: identity.profile.name().to_owned(),
+            profile: transport.profile().name().to_owned(),
             channel: kind.to_wire().into(),
             attestation: Some(transport.guard.attest(peer)),
         })),

@@ -1,7 +1,7 @@
 //! Accepts and serves inbound streams from peers.
 //!
-//! A stream is served only after a member sends a `Hello` that matches this cluster, node and
-//! timing profile, and it ends when that member is removed. A rejected call receives a failure
+//! A stream is served only after a member sends a `Hello` that matches this cluster and node,
+//! and it ends when that member is removed. A rejected call receives a failure
 //! response without closing the stream. An unresponsive group cannot use up the call capacity of
 //! other groups. Per-group call handling is in `serve`.
 
@@ -226,14 +226,6 @@ impl InboundStream {
         if hello.to_node != identity.node_id {
             let detail = format!("this is node {}, not {}", identity.node_id, hello.to_node);
             return refusal(pb::RefusedReason::WrongNode, detail);
-        }
-        if hello.profile != identity.profile.name() {
-            let local = identity.profile.name();
-            let detail = format!(
-                "this cluster uses timing profile {local}, not {}",
-                hello.profile
-            );
-            return refusal(pb::RefusedReason::ProfileMismatch, detail);
         }
         self.from = hello.from_node;
         self.membership = self.transport.directory.membership_status(self.from);

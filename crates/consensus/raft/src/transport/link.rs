@@ -19,6 +19,7 @@ use tonic::Streaming;
 
 use super::connect::{self, ConnectError};
 use super::{PeerChannel, Transport};
+use crate::failure_log::FailureLog;
 use crate::rollback_guard::{AdmittedPeer, RollbackGuard};
 
 /// Initial interval between connection attempts. It is short so that a restarted peer is reached
@@ -284,18 +285,22 @@ impl LinkTask {
 
     async fn connect_loop(&self) {
         let mut backoff = BACKOFF_MIN;
-        let mut last_logged = None;
+        let mut failures = FailureLog::default();
         loop {
             self.connect_requested.notified().await;
             let began = Instant::now();
             match connect::open(&self.transport, self.peer, self.channel).await {
                 Ok(opened) => {
                     backoff = BACKOFF_MIN;
-                    last_logged = None;
+                    failures.connected();
                     self.serve(opened).await;
                 }
                 Err(error) => {
-                    self.log_if_changed(&mut last_logged, &error);
+                    let reason = error.to_string();
+                    if failures.should_report(&reason) {
+                        let (peer, channel) = (self.peer, self.channel);
+                        tracing::warn!(peer, ?channel, reason, "failed to connect to a peer");
+                    }
                     self.state_tx.send_replace(State::Down(Arc::new(error)));
                     // Measure the backoff from the start of the attempt. After a timeout it has
                     // already elapsed, and the peer may return at any moment.
@@ -304,15 +309,6 @@ impl LinkTask {
                     backoff = (backoff * 2).min(BACKOFF_MAX);
                 }
             }
-        }
-    }
-
-    /// Logs a connection failure unless it is the same as the previous one.
-    fn log_if_changed(&self, last_logged: &mut Option<String>, error: &ConnectError) {
-        let text = error.to_string();
-        if last_logged.as_ref() != Some(&text) {
-            tracing::warn!(peer = self.peer, channel = ?self.channel, reason = text, "failed to connect to a peer");
-            *last_logged = Some(text);
         }
     }
 

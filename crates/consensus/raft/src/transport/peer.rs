@@ -159,7 +159,7 @@ impl PeerClient {
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 's,
     {
-        let profile = self.transport.identity.profile;
+        let profile = self.transport.profile();
         let began = Instant::now();
         let deadline = began + profile.dial_deadline();
         let opened = self.open(PeerChannel::Append, APPENDS_IN_FLIGHT_MAX + 1, deadline);
@@ -199,7 +199,7 @@ impl RaftNetworkV2<Types> for PeerClient {
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Rpc<AppendEntriesResponse<Types>> {
-        let lease = self.transport.identity.profile.election_max();
+        let lease = self.transport.profile().election_max();
         let leader = self.shared.as_ref();
         let body = Body::Heartbeat(pb::AppendRequest {
             without_quorum: leader.is_some_and(|leader| !leader.was_acked_within(lease)),
@@ -209,6 +209,7 @@ impl RaftNetworkV2<Types> for PeerClient {
             PeerResponse::Append(mut answer) => {
                 if let Some(shared) = &self.shared {
                     shared.record_disk_stall(self.target, answer.disk_stalled);
+                    shared.record_full_disk(self.target, answer.disk_full);
                 }
                 let leader = rpc.vote.leader_id;
                 self.hints
@@ -286,7 +287,7 @@ impl RaftNetworkV2<Types> for PeerClient {
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        let pause = self.transport.identity.profile.append_deadline();
+        let pause = self.transport.profile().append_deadline();
         let backoff_spent = Arc::clone(&self.backoff_spent);
         // If the backoff was already spent connecting, send the next append immediately.
         Some(Backoff::new(std::iter::repeat_with(
@@ -321,7 +322,7 @@ impl PeerClient {
         };
         let link = self.transport.link(self.target, PeerChannel::Snapshot);
         let snapshot_guard = link.snapshot_lock.lock().await;
-        let deadline = Instant::now() + self.transport.identity.profile.dial_deadline();
+        let deadline = Instant::now() + self.transport.profile().dial_deadline();
         let call = self
             .open(PeerChannel::Snapshot, CHUNKS_IN_FLIGHT_MAX + 1, deadline)
             .await?;

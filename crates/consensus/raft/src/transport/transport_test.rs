@@ -100,6 +100,7 @@ fn matched(index: u64) -> PeerResponse {
         outcome: Some(outcome),
         committed: None,
         disk_stalled: false,
+        disk_full: false,
     })
 }
 
@@ -216,15 +217,12 @@ async fn connection_to_the_wrong_node_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_with_another_profile_is_refused() {
+async fn a_node_with_another_profile_is_accepted() {
     let slow = Identity {
         profile: Profile::Global,
         ..identity(1)
     };
-    assert_eq!(
-        refused(slow, identity(2)).await,
-        "REFUSED_REASON_PROFILE_MISMATCH"
-    );
+    assert_eq!(refused(slow, identity(2)).await, "nothing");
 }
 
 #[tokio::test(start_paused = true)]
@@ -324,7 +322,7 @@ async fn late_dial_leaves_the_full_timeout_for_the_handshake() {
     let _ = server.await;
     let listener = network.listen(([127, 0, 0, 1], port(2)).into()).await;
     network.partition();
-    let within = Profile::Lan.dial_deadline();
+    let within = Profile::Dedicated.dial_deadline();
     let coming_back = async {
         tokio::time::sleep(within * 3 / 4).await;
         network.heal();
@@ -369,7 +367,7 @@ async fn appends_to_a_removed_peer_back_off() {
             .await;
         assert!(result.is_err());
     }
-    assert!(began.elapsed() >= 3 * Profile::Lan.dial_backoff());
+    assert!(began.elapsed() >= 3 * Profile::Dedicated.dial_backoff());
 }
 
 /// Sends `body` under successive call IDs until a response arrives, and returns that call's ID and
@@ -446,7 +444,10 @@ async fn appends_are_pipelined_and_all_acknowledged() {
 #[tokio::test(start_paused = true)]
 async fn session_fails_after_two_heartbeats_without_a_response() {
     let waited = time_until_failure([append()]).await;
-    assert!(waited >= Profile::Lan.append_deadline() && waited < Profile::Lan.election_max());
+    assert!(
+        waited >= Profile::Dedicated.append_deadline()
+            && waited < Profile::Dedicated.election_max()
+    );
 }
 
 /// 512 KiB takes four seconds at the minimum assumed bandwidth of 128 KiB/s.
@@ -458,8 +459,8 @@ async fn append_deadline_grows_with_the_bytes_in_flight() {
     ] {
         let first = appends.len() as u32;
         let waited = time_until_failure(appends).await;
-        let due = Profile::Lan.append_deadline() + Duration::from_secs(4) / first;
-        assert!(waited >= due && waited < due + Profile::Lan.election_max());
+        let due = Profile::Dedicated.append_deadline() + Duration::from_secs(4) / first;
+        assert!(waited >= due && waited < due + Profile::Dedicated.election_max());
     }
 }
 
@@ -506,7 +507,7 @@ async fn a_heartbeat_does_not_wait_behind_appends() {
         .unwrap();
     let beating = async {
         let input = futures::stream::iter([append()]);
-        let option = RPCOption::new(Profile::Lan.heartbeat());
+        let option = RPCOption::new(Profile::Dedicated.heartbeat());
         beats
             .stream_append(input, option)
             .await
@@ -530,7 +531,7 @@ async fn unanswered_vote_request_returns_an_error() {
     pair.remote.transport.register_group(7, delaying_peer(1));
     let mut peers = PeerClientFactory::new(pair.local.transport.clone(), 7);
     let request = || openraft::raft::VoteRequest::new(Vote::new(1, 1), None);
-    let option = RPCOption::new(Profile::Lan.election_max());
+    let option = RPCOption::new(Profile::Dedicated.election_max());
     let mut silent = peers.new_client(2, &member(2)).await;
     assert!(silent.vote(request(), option.clone()).await.is_err());
     assert!(silent.pre_vote(request(), option.clone()).await.is_err());

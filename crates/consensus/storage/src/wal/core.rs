@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -29,6 +29,8 @@ pub struct WalCore {
     pub health: watch::Sender<WalHealth>,
     /// True while a batch is waiting for a segment with enough space.
     pub is_rolling: AtomicBool,
+    /// The bytes that are left in the segment being written.
+    pub active_free_bytes: AtomicU64,
     pub position: SyncPosition,
     pub metrics: WalMetrics,
     /// The audit journal that receives segments no group needs, or `None` if they are deleted.

@@ -57,10 +57,13 @@ impl GroupLog {
         self.group.id
     }
 
-    /// Returns true if appends are blocked until disk space is freed, because the preallocated
-    /// space that all groups share is used up.
+    /// Returns true if the disk is full, and less than a quarter of the last preallocated segment
+    /// is left. Entries that are already in flight still fit, so a leader that stops proposing now
+    /// leaves no write in doubt.
     pub fn is_full(&self) -> bool {
-        self.core.is_rolling.load(Ordering::Relaxed)
+        let reserve_bytes = self.core.options.segment_bytes / 4;
+        let is_low = self.core.active_free_bytes.load(Ordering::Relaxed) < reserve_bytes;
+        (is_low || self.core.is_rolling.load(Ordering::Relaxed))
             && matches!(*self.core.health.borrow(), WalHealth::NoSpace { .. })
     }
 

@@ -366,7 +366,7 @@ impl Journal {
         let kept_from = u32::from(self.today()).saturating_sub(days);
         let bytes: u64 = self.shared.state.lock().files.values().sum();
         days == 0
-            || u32::from(oldest.day) < kept_from
+            || (u32::from(oldest.day) < kept_from && self.shared.clock.may_delete())
             || bytes.saturating_add(incoming) > max_bytes
             || free < free_bytes_min
     }

@@ -146,6 +146,7 @@ pub struct WalWriter {
 impl WalWriter {
     /// Writes batches until the log is closed or fails, or every handle is dropped.
     pub async fn run(mut self) {
+        self.publish_free_bytes();
         while let Some(operations) = self.collect_batch().await {
             if let Err(failure) = self.write(operations).await {
                 self.fail(failure);
@@ -257,6 +258,7 @@ impl WalWriter {
             .fsync
             .observe(started.elapsed().as_secs_f64());
         self.offset += bytes + MARKER_BYTES as u64;
+        self.publish_free_bytes();
         self.core.position.set(self.batch);
         self.batch += 1;
         for (group, first, locations) in std::mem::take(&mut self.relocated) {
@@ -271,6 +273,11 @@ impl WalWriter {
             self.collect_garbage();
         }
         Ok(())
+    }
+
+    fn publish_free_bytes(&self) {
+        let free_bytes = self.active.bytes.saturating_sub(self.offset);
+        (self.core.active_free_bytes).store(free_bytes, Ordering::Relaxed);
     }
 
     /// Marks `operations` as durable and acknowledges them.

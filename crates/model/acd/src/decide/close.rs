@@ -11,7 +11,7 @@ use super::{
 use crate::command::{Actor, Close, Rate};
 use crate::conversation::{Closed, Conversation, Ending, OnHold, Phase, Rating};
 use crate::event::{CounterDelta, Event};
-use crate::event_batch::{EventBatch, next_epoch};
+use crate::event_batch::EventBatch;
 use crate::fingerprint;
 use crate::queue_stats::OfferOutcome;
 use crate::refusal::Refusal;
@@ -144,7 +144,7 @@ fn end_with_reason(
     how: Ending,
     (by, reason): (Author, Option<&str>),
 ) {
-    let epoch = next_epoch(conversation.owner_epoch);
+    let epoch = batch.state.next_epoch(conversation);
     if let Phase::Offered(offered) = &conversation.phase {
         let customer_left = by == Author::Customer;
         let outcome = if customer_left {
@@ -231,7 +231,7 @@ fn close_into_wrap_up(
         wrap_up::start_detached(batch, conversation, exit);
         return end_with_reason(batch, conversation, Ending::Closed, (by, reason));
     };
-    let (epoch, agent) = (next_epoch(conversation.owner_epoch), wrap_up.agent.clone());
+    let (epoch, agent) = (batch.state.next_epoch(conversation), wrap_up.agent.clone());
     batch.end_work(conversation);
     batch.push_item(conversation, closed_item(by, reason));
     batch.set_phase(conversation, Phase::WrapUp(wrap_up), epoch);

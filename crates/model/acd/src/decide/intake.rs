@@ -22,7 +22,7 @@ use crate::command::{Actor, ClientInstance, HandOff, Open};
 use crate::conversation::{Conversation, Exclusivity, Phase, Waiting};
 use crate::defects;
 use crate::event::{CounterDelta, Event, IdempotencyScope};
-use crate::event_batch::{EventBatch, IdempotentRequest, next_epoch};
+use crate::event_batch::{EventBatch, IdempotentRequest};
 use crate::fingerprint::{Fingerprint, hash_open};
 use crate::idempotency::{Principal, find_reply};
 use crate::items::Items;
@@ -670,7 +670,7 @@ pub(super) fn hand_off(
     }
     check_ownership(batch.state, conversation, &bot)?;
     let rules = active_queue_rules(batch.state, &conversation.queue)?;
-    let epoch = next_epoch(conversation.owner_epoch);
+    let epoch = batch.state.next_epoch(conversation);
     batch.push(Event::QueueEntered {
         conversation: conversation.id,
         queue: conversation.queue.clone(),

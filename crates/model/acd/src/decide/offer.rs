@@ -14,7 +14,7 @@ use crate::command::{Accept, Actor, Decline, OfferRef, Tick};
 use crate::conversation::{Active, Conversation, Offer, Offered, Phase, SkippedAgent};
 use crate::cross_cell::ReservationOutcome;
 use crate::event::{Alarm, CounterDelta, Event};
-use crate::event_batch::{EventBatch, next_epoch};
+use crate::event_batch::EventBatch;
 use crate::fingerprint::Fingerprint;
 use crate::queue_stats::OfferOutcome;
 use crate::refusal::Refusal;
@@ -148,7 +148,7 @@ pub(super) fn accept(
     }
     let epoch = match mutant!(AcceptKeepsEpoch) {
         true => conversation.owner_epoch,
-        false => next_epoch(conversation.owner_epoch),
+        false => batch.state.next_epoch(conversation),
     };
     batch.end_offer(conversation, offer, OfferOutcome::Accepted);
     if let Some(others) = offered.without(&[offer]) {

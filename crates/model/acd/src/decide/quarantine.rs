@@ -6,7 +6,7 @@
 
 use crate::conversation::{Conversation, Ending, Phase};
 use crate::event::{CounterDelta, Event};
-use crate::event_batch::{EventBatch, next_epoch};
+use crate::event_batch::EventBatch;
 use crate::queue_stats::OfferOutcome;
 
 /// Takes a conversation that caused a panic away from its agents and freezes it until a supervisor
@@ -22,7 +22,7 @@ pub(crate) fn quarantine(batch: &mut EventBatch<'_>, conversation: &Conversation
         index,
     });
     if conversation.phase.owner().is_some() {
-        batch.set_owner(conversation, None, next_epoch(conversation.owner_epoch));
+        batch.set_owner(conversation, None, batch.state.next_epoch(conversation));
     }
     match &conversation.phase {
         Phase::Active(active) => batch.agent_done(conversation, &active.agent, true),

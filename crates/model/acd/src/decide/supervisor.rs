@@ -14,7 +14,7 @@ use super::{cached_result, check_length, check_not_quarantined, find, request, w
 use crate::command::{Actor, AgentTarget, Assign, QueueAction, Requeue};
 use crate::conversation::{Conversation, Exclusivity, Phase, SkippedAgent, Waiting};
 use crate::event::{Event, IdempotencyScope};
-use crate::event_batch::{EventBatch, IdempotentRequest, next_epoch};
+use crate::event_batch::{EventBatch, IdempotentRequest};
 use crate::fingerprint::{Fingerprint, hash_assign};
 use crate::idempotency::{Principal, find_reply};
 use crate::queue_stats::{OfferOutcome, QueueOverride, QueueRecord};
@@ -109,11 +109,11 @@ fn return_to_queue(batch: &mut EventBatch<'_>, conversation: &Conversation) -> R
             for offer in &offered.to {
                 exclude_agent(batch, conversation, &offer.agent)?;
             }
-            let epoch = next_epoch(conversation.owner_epoch);
+            let epoch = batch.state.next_epoch(conversation);
             batch.set_phase(conversation, Phase::Queued(waiting), epoch);
         }
         Phase::Queued(_) => {
-            let epoch = next_epoch(conversation.owner_epoch);
+            let epoch = batch.state.next_epoch(conversation);
             batch.set_phase(conversation, Phase::Queued(waiting), epoch);
         }
         phase => {
@@ -166,7 +166,7 @@ pub(super) fn assign(
     conversation.check_room_for_change()?;
     let ordered = supervisor_order(&action.supervisor, &action.reason, None);
     let name = &action.to.agent;
-    let epoch = next_epoch(conversation.owner_epoch);
+    let epoch = batch.state.next_epoch(conversation);
     match route_to_named_agent(batch, conversation, &action.to)? {
         DirectRouting::Offer { units } => {
             let found = direct_match(batch, name, units, (RoutingMethod::Assigned, ordered))?;

@@ -16,7 +16,7 @@ use crate::capacity::{can_ever_hold, can_take};
 use crate::command::{Actor, AgentTarget, Command, Transfer, TransferTarget};
 use crate::conversation::{Conversation, Exclusivity, Phase, Waiting};
 use crate::event::{CounterDelta, Event};
-use crate::event_batch::{EventBatch, next_epoch};
+use crate::event_batch::EventBatch;
 use crate::fingerprint::{hash_assign, hash_transfer};
 use crate::matching::{Match, OfferTarget};
 use crate::queue_stats::OfferOutcome;
@@ -159,7 +159,7 @@ pub(super) fn transfer_to_queue(
     } else {
         check_queue(state, config, queue)?
     };
-    let epoch = next_epoch(conversation.owner_epoch);
+    let epoch = batch.state.next_epoch(conversation);
     detach_from_agents(batch, conversation);
     batch.push_item(
         conversation,
@@ -200,7 +200,7 @@ fn transfer_to_agent(
     let item = ItemKind::TransferredToAgent {
         agent: name.clone(),
     };
-    let epoch = next_epoch(conversation.owner_epoch);
+    let epoch = batch.state.next_epoch(conversation);
     match route_to_named_agent(batch, conversation, to)? {
         DirectRouting::Offer { units } => {
             let found = direct_match(batch, name, units, (RoutingMethod::Named, ordered))?;
@@ -321,7 +321,7 @@ pub(super) fn wait_for_agent(
         prefer: Some(name.clone()),
         exclusivity,
     };
-    let epoch = next_epoch(conversation.owner_epoch);
+    let epoch = batch.state.next_epoch(conversation);
     batch.set_phase(conversation, Phase::Queued(waiting), epoch);
 }
 

@@ -352,6 +352,7 @@ impl State {
         if found.is_sealed() {
             return;
         }
+        let owner_epoch = self.next_epoch(found);
         if let Phase::Offered(offered) = &found.phase {
             for offer in offered.to.clone() {
                 self.record_ended_offer(id, offer.id, &offer.agent, OfferOutcome::Rescinded, now);
@@ -359,7 +360,7 @@ impl State {
         }
         self.update_conversation(id.index, |record| {
             record.quarantined = Some(index);
-            record.owner_epoch = OwnerEpoch(record.owner_epoch.0.saturating_add(1));
+            record.owner_epoch = owner_epoch;
             record.phase = match std::mem::replace(&mut record.phase, Phase::Bot) {
                 Phase::WrapUp(wrap_up) => Phase::Closed(Closed {
                     at: wrap_up.since,

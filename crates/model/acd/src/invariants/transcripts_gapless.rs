@@ -1,5 +1,7 @@
 //! Invariant: a transcript has no gaps, is append-only, and matches its counters.
 
+use records::Era;
+
 use super::InvariantKind;
 use super::framework::{AppliedEntry, CheckResult, FullState, Invariant, violated};
 use super::shadow::ShadowState;
@@ -39,8 +41,10 @@ impl Invariant for TranscriptsGapless {
         let Some(was) = known.tracked(is.id.index) else {
             return Ok(());
         };
-        let mut new_items = is.items.after(was.items).zip(was.items as u64 + 1..);
-        let gapless = new_items.all(|(item, n)| item.sequence.0 == n);
+        let previous = was.items.checked_sub(1).and_then(|at| is.items.get(at));
+        let previous = previous.map_or(0, |item| item.sequence.0);
+        let added = is.items.after(was.items).map(|item| item.sequence.0);
+        let gapless = is_gapless(previous, added);
         match is.items.len() >= was.items && gapless {
             true => Ok(()),
             false => fail(is.id),
@@ -55,17 +59,15 @@ fn fail(id: ConversationId) -> CheckResult {
     violated(InvariantKind::TranscriptsGapless, id, what)
 }
 
+fn is_gapless(mut last: u64, mut numbers: impl Iterator<Item = u64>) -> bool {
+    numbers.all(|number| Era::follows(std::mem::replace(&mut last, number), number))
+}
+
 fn is_consistent(conversation: &Conversation) -> bool {
     let items: Vec<Item> = conversation.items.iter().collect();
-    let gapless = items
-        .iter()
-        .zip(1_u64..)
-        .all(|(item, n)| item.sequence.0 == n);
+    let gapless = is_gapless(0, items.iter().map(|item| item.sequence.0));
     let remarks = &conversation.remarks;
-    let numbered = remarks
-        .iter()
-        .zip(1_u64..)
-        .all(|(remark, n)| remark.number == n);
+    let numbered = is_gapless(0, remarks.iter().map(|remark| remark.number));
     let messages = items.iter().filter_map(|item| item.message());
     let count = messages.count() as u32;
     let bytes: u64 = items.iter().map(|item| item.size_bytes() as u64).sum();

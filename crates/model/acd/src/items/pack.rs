@@ -175,6 +175,11 @@ fn pack_attachments(attachments: &[Attachment]) -> Vec<u8> {
     packed
 }
 
+/// Returns the sequence number of a packed item, without unpacking the rest.
+pub(super) fn sequence(packed: &[u8]) -> Option<Sequence> {
+    Reader(packed.get(1..)?).number().map(Sequence)
+}
+
 /// Unpacks an item. Returns `None` if the bytes are not a valid item.
 pub(super) fn unpack(packed: &[u8], context: &PackContext) -> Option<Item> {
     let mut reader = Reader(packed);

@@ -22,6 +22,7 @@ fn request(text: &str) -> RequestId {
 
 fn profiles() -> impl Strategy<Value = TimingProfile> {
     prop_oneof![
+        Just(TimingProfile::Dedicated),
         Just(TimingProfile::Lan),
         Just(TimingProfile::Regional),
         Just(TimingProfile::Global)

@@ -45,12 +45,7 @@ fn command(stored: &Stored) -> DecodeResult<ControlCommand> {
         Stored::Bootstrap(cmd) => ControlCommand::Bootstrap(bootstrap(cmd)?),
         Stored::Join(cmd) => ControlCommand::Join(join(cmd)?),
         Stored::NodeAddress(moved) => ControlCommand::NodeAddress(node_address(moved)?),
-        Stored::DecommissionNode(cmd) => ControlCommand::RetireNode(DecommissionNode {
-            request_id: request_id(cmd.request_id.as_ref())?,
-            by: name(&cmd.by, "by")?,
-            node: NodeId(cmd.node),
-            successor: cmd.successor.map(NodeId),
-        }),
+        Stored::DecommissionNode(cmd) => ControlCommand::RetireNode(decommission_node(cmd)?),
         Stored::ReplaceSite(cmd) => ControlCommand::ReplaceSite(replace_site(cmd)?),
         Stored::RemoveNode(cmd) => ControlCommand::RemoveNode(RemoveNode {
             request_id: request_id(cmd.request_id.as_ref())?,
@@ -73,6 +68,7 @@ fn command(stored: &Stored) -> DecodeResult<ControlCommand> {
         Stored::FinalizeUpgrade(version) => {
             ControlCommand::FinalizeUpgrade(check_machine_version(*version)?)
         }
+        Stored::SetProfile(new) => ControlCommand::SetProfile(profile(*new)?),
         Stored::AbandonCell(cmd) => ControlCommand::GiveUpCell(AbandonCell {
             request_id: request_id(cmd.request_id.as_ref())?,
             by: name(&cmd.by, "by")?,
@@ -145,6 +141,7 @@ pub(crate) fn profile(value: i32) -> DecodeResult<TimingProfile> {
         Ok(pb::Profile::Lan) => Ok(TimingProfile::Lan),
         Ok(pb::Profile::Regional) => Ok(TimingProfile::Regional),
         Ok(pb::Profile::Global) => Ok(TimingProfile::Global),
+        Ok(pb::Profile::Dedicated) => Ok(TimingProfile::Dedicated),
         Ok(pb::Profile::Unspecified) | Err(_) => Err(CodecError::BadValue {
             field: "profile",
             value: u64::from(value.unsigned_abs()),
@@ -228,6 +225,15 @@ fn node_address(stored: &pb::NodeAddress) -> DecodeResult<AnnounceNode> {
         profile: profile(stored.profile)?,
         software_version: stored.software_version.clone(),
         machine_version: MachineVersion(stored.machine_version),
+    })
+}
+
+fn decommission_node(stored: &pb::DecommissionNode) -> DecodeResult<DecommissionNode> {
+    Ok(DecommissionNode {
+        request_id: request_id(stored.request_id.as_ref())?,
+        by: name(&stored.by, "by")?,
+        node: NodeId(stored.node),
+        successor: stored.successor.map(NodeId),
     })
 }
 

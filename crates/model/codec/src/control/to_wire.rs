@@ -65,6 +65,7 @@ fn command(command: &ControlCommand) -> Stored {
             Stored::ApplyRoutingConfig(apply_routing_config(cmd))
         }
         ControlCommand::FinalizeUpgrade(version) => Stored::FinalizeUpgrade(version.0),
+        ControlCommand::SetProfile(new) => Stored::SetProfile(profile(*new).into()),
         ControlCommand::GiveUpCell(cmd) => Stored::AbandonCell(pb::AbandonCell {
             request_id: Some(request_id_to_wire(&cmd.request_id)),
             by: cmd.by.to_string(),
@@ -115,6 +116,7 @@ pub(crate) fn profile(profile: TimingProfile) -> pb::Profile {
         TimingProfile::Lan => pb::Profile::Lan,
         TimingProfile::Regional => pb::Profile::Regional,
         TimingProfile::Global => pb::Profile::Global,
+        TimingProfile::Dedicated => pb::Profile::Dedicated,
     }
 }
 

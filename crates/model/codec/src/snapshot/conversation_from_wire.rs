@@ -257,13 +257,11 @@ fn requeue_reason(stored: i32) -> DecodeResult<RequeueReason> {
     }
 }
 
-/// Decodes the transcript. Items are looked up by position, so a gap in the sequence numbers is an
-/// error.
+/// Decodes the transcript. A missing item is an error.
 fn items(stored: &[pb::TranscriptItem]) -> DecodeResult<Items> {
-    let gapless = stored
-        .iter()
-        .zip(1..)
-        .all(|(item, position)| item.sequence == position);
+    let sequences = stored.iter().map(|item| item.sequence);
+    let mut pairs = std::iter::once(0).chain(sequences.clone()).zip(sequences);
+    let gapless = pairs.all(|(last, next)| records::Era::follows(last, next));
     if !gapless {
         return Err(corrupt_snapshot(
             "a transcript has a gap in its sequence numbers",

@@ -36,7 +36,9 @@ pub(crate) fn notes_within(
     cursor: u64,
     budget: usize,
 ) -> impl Iterator<Item = &RemarkItem> {
-    let seen = usize::try_from(cursor).unwrap_or(usize::MAX);
+    let seen = conversation
+        .remarks
+        .partition_point(|note| note.number <= cursor);
     let notes = conversation.remarks.iter().skip(seen).map(|note| &**note);
     take_bytes(notes, budget, |note| note.body.bytes.len())
 }

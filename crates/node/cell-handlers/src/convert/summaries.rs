@@ -121,6 +121,7 @@ pub(crate) fn summary_at(
         },
         position: u32::try_from(position).unwrap_or(u32::MAX),
         last_sequence: found.last_sequence().0,
+        item_count: found.items.len() as u64,
         quarantined: found.quarantined.is_some(),
         score: rating.map_or(0, |rating| rating.score),
         previous_conversation_id: found.previous.map(|id| id.to_string()).unwrap_or_default(),

@@ -447,7 +447,7 @@ impl AgentSessionState {
             if item.sequence <= *last {
                 return Vec::new();
             }
-            if item.sequence > *last + 1 {
+            if !crate::transcript::follows(*last, item.sequence) {
                 let text = format!(
                     "gap in the transcript of {conversation_id}: received item {} after item {last}",
                     item.sequence

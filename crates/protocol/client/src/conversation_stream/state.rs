@@ -372,7 +372,7 @@ impl ConversationStreamState {
         {
             return Vec::new();
         }
-        if item.sequence > self.cursor + 1 {
+        if item.sequence > self.cursor && !crate::transcript::follows(self.cursor, item.sequence) {
             let message = format!(
                 "gap in the transcript: received item {} after item {}",
                 item.sequence, self.cursor

@@ -80,7 +80,6 @@ async fn serving() -> (CellHandle, (impl Sized, DropGuard)) {
         view: view.clone(),
         routing_config: newest,
         faults: Arc::new(NoFault),
-        interrupted_after_ms: 300,
         archives: crate::archived::Archives::none(),
         stop: stop.token().clone(),
     });

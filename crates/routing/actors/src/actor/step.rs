@@ -130,7 +130,7 @@ impl Streams {
             if item.sequence <= stream.last {
                 return true;
             }
-            if item.sequence.0 != stream.last.0 + 1 {
+            if !records::Era::follows(stream.last.0, item.sequence.0) {
                 complete = false;
                 return true;
             }

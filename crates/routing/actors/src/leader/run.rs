@@ -59,6 +59,21 @@ const PARTITIONS_PER_ROUND: usize = 32;
 /// Delay before retrying the barrier, the entry that a leader must commit before it serves, in
 /// milliseconds.
 const BARRIER_RETRY_MS: u64 = 20;
+/// How often, `ROUND_MS` apart, the first leader after a restart of all voters checks whether its
+/// clock has been compared with the others.
+const CLOCK_CHECKS_MAX: u32 = 20;
+
+/// Waits briefly for the node to compare its wall clock with its peers', and returns true if it has.
+/// Otherwise the time that the cell was down must not count, because it could end conversations.
+async fn is_clock_checked(env: &platform::Env) -> bool {
+    for _ in 0..CLOCK_CHECKS_MAX {
+        if env.clock.is_settled() {
+            return true;
+        }
+        tokio::time::sleep(Duration::from_millis(ROUND_MS)).await;
+    }
+    false
+}
 
 type Outcome = Result<Committed<Reply>, ProposeError>;
 type Proposal = BoxFuture<'static, (ProposalKind, Outcome)>;
@@ -238,7 +253,8 @@ impl<'a> LeaderTerm<'a> {
         let shared = &view.shared;
         let (now, applied) = view.with(|cell, applied| (cell.now(), applied.0));
         shared.clock.lock().become_leader(now, shared.mono_ms());
-        let after_restart_of_all = !contact.has_seen_leader(applied);
+        let after_restart_of_all =
+            !contact.has_seen_leader(applied) && is_clock_checked(&self.deps.core.env).await;
         let barrier = Barrier::NewTerm {
             after_restart_of_all,
         };
@@ -569,7 +585,9 @@ impl<'a> LeaderTerm<'a> {
             self.quorum_ok_at = Instant::now();
         }
         let since_ms = self.unconfirmed_ms();
-        let next = match quorum_state(ok, 0, since_ms, self.deps.interrupted_after_ms) {
+        // Streams are marked as interrupted for one more lease, and then ended.
+        let limit_ms = u64::try_from(core.group.leader_lease().as_millis()).unwrap_or(u64::MAX);
+        let next = match quorum_state(ok, 0, since_ms, limit_ms) {
             QuorumState::Held => ServingState::Active {
                 term: self.term,
                 interrupted_ms: None,

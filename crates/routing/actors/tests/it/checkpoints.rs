@@ -102,7 +102,6 @@ impl TestLeader {
             view,
             routing_config: newest,
             faults: Arc::new(NoFault),
-            interrupted_after_ms: 300,
             archives: actors::Archives::none(),
             stop: stop.token().clone(),
         };

@@ -12,7 +12,7 @@ use proto_api::v1::Refusal;
 pub struct HistoryRows<T> {
     /// The rows.
     pub rows: Vec<T>,
-    /// The home sites of the cells that did not respond. The rows omit their data.
+    /// The home sites of the cells that did not respond or whose history is incomplete.
     pub missing_sites: Vec<String>,
     /// True if some of the data is sample history.
     pub has_sample: bool,

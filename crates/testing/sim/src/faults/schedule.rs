@@ -67,6 +67,8 @@ pub enum FaultKind {
     Loss,
     /// A host's wall clock jumps.
     Clock,
+    /// A host's wall clock jumps by years. Only one host is affected at a time.
+    FarClock,
     /// The drift rate of a host's clocks changes.
     Drift,
     /// A disk has high sync latency.
@@ -99,7 +101,7 @@ pub enum FaultKind {
 }
 
 /// Every fault kind with its command-line name.
-pub const KINDS: [(FaultKind, &str); 28] = [
+pub const KINDS: [(FaultKind, &str); 29] = [
     (FaultKind::Crash, "crash"),
     (FaultKind::Power, "power"),
     (FaultKind::Blackout, "blackout"),
@@ -115,6 +117,7 @@ pub const KINDS: [(FaultKind, &str); 28] = [
     (FaultKind::Slow, "slow"),
     (FaultKind::Loss, "loss"),
     (FaultKind::Clock, "clock"),
+    (FaultKind::FarClock, "far-clock"),
     (FaultKind::Drift, "drift"),
     (FaultKind::SlowDisk, "slow-disk"),
     (FaultKind::SyncFails, "sync-fails"),

@@ -1,5 +1,5 @@
-//! Invariants of the record store: no acknowledged transaction is lost, unique keys stay unique, and a
-//! worker sees every event at least once.
+//! Invariants of the record store: no acknowledged transaction is lost, no record is deleted before its
+//! expiry, unique keys stay unique, and a worker sees every event at least once.
 
 use std::collections::BTreeMap;
 
@@ -40,6 +40,15 @@ pub fn check_present(id: &str, is_present: bool) -> CheckResult {
     }
     let detail = format!("record {id} is missing");
     Err(("an acknowledged transaction is never lost", detail))
+}
+
+/// Checks the result of a linearizable read of a record whose true expiry is in the future.
+pub fn check_unexpired(id: &str, is_present: bool) -> CheckResult {
+    if is_present {
+        return Ok(());
+    }
+    let detail = format!("record {id} is missing, although it has not expired");
+    Err(("no record is deleted before its expiry", detail))
 }
 
 /// Checks the number of records that have a unique index key.

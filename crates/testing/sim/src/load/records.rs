@@ -13,7 +13,8 @@ use tokio::time::sleep;
 
 use crate::checker::{Checker, ViolationReport};
 use crate::invariants::CheckResult;
-use crate::invariants::records_consistent::{check_present, check_unique};
+use crate::invariants::records_consistent::{check_present, check_unexpired, check_unique};
+use crate::world::BEGIN_MS;
 
 /// The number of transactions that one process attempts. Faults restart processes often.
 const ROUNDS: usize = 100;
@@ -23,6 +24,28 @@ const PAUSE_MS_MAX: u64 = 4_000;
 const NAME_PERIOD_US: u64 = 3_000_000;
 /// The worker writes a record, and with it its cursor, for one event in this many.
 const EVENTS_PER_WRITE: u64 = 16;
+
+/// When the expiring records expire: a month after the run begins, and so long after it ends.
+const EXPIRY_WALL_MS: u64 = BEGIN_MS + 30 * 86_400_000;
+
+/// A record that retention deletes at [`EXPIRY_WALL_MS`].
+#[derive(Clone, PartialEq, prost::Message)]
+struct Expiring {
+    #[prost(string, tag = "1")]
+    id: String,
+}
+
+impl Entity for Expiring {
+    const KIND: &'static str = "expiring";
+
+    fn id(&self) -> String {
+        self.id.clone()
+    }
+
+    fn expires_at_ms(&self) -> u64 {
+        EXPIRY_WALL_MS
+    }
+}
 
 /// A record whose name is unique in its group.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -114,6 +137,9 @@ async fn claim(store: &Store, random: &Random, checker: &Checker) -> Result<(), 
     };
     let mut transaction = Transaction::default();
     transaction.create(&claim);
+    transaction.create(&Expiring {
+        id: claim.id.clone(),
+    });
     if store.commit(group, transaction).await?.is_some() {
         checker.records(|facts| facts.acknowledged.push((group, claim.id.clone())));
     }
@@ -128,7 +154,7 @@ async fn claim(store: &Store, random: &Random, checker: &Checker) -> Result<(), 
     Ok(())
 }
 
-/// Reads a record whose creation any node has seen acknowledged.
+/// Reads the records of a claim whose creation any node has seen acknowledged.
 async fn read_back(store: &Store, random: &Random, checker: &Checker) -> Result<(), Refusal> {
     let chosen = checker.records(|facts| {
         let position = random.below(facts.acknowledged.len().max(1) as u64);
@@ -137,6 +163,8 @@ async fn read_back(store: &Store, random: &Random, checker: &Checker) -> Result<
     if let Some((group, id)) = chosen {
         let found = store.get::<Claim>(group, &id).await?;
         report(checker, group, check_present(&id, found.is_some()));
+        let found = store.get::<Expiring>(group, &id).await?;
+        report(checker, group, check_unexpired(&id, found.is_some()));
     }
     Ok(())
 }

@@ -142,6 +142,18 @@ function Recovery({ data, reload }) {
     <//>`;
 }
 
+/** Offers to accept a destination that lacks its mark, if that is why the last backup failed. @param {{data: Backups, reload: () => void}} props */
+function AdoptButton({ data, reload }) {
+  const adoptUrl = data.backups[0]?.unmarkedUrl;
+  if (!adoptUrl) return null;
+  const adopt = () => confirmAction(t("adoptQuestion"), t("adoptText", { url: adoptUrl }), t("adopt"), async () => {
+    await connection.call("BackupService/CreateBackup", { requestId: newId(), adoptUrl });
+    toast(t("created"));
+    reload();
+  });
+  return html`<button type="button" class="btn" onClick=${adopt}>${t("adopt")}</button>`;
+}
+
 function Overview() {
   const query = useQuery(loadBackups, [], REFRESH_MS);
   const creation = useAction();
@@ -156,7 +168,7 @@ function Overview() {
       onClick=${() => canCreate && creation.run(() => create().catch(toastError))}>${icon("upload")}${t("backUpNow")}</button>`;
   return html`<${Page} title=${t("backups")} actions=${actions}>
     ${whenLoaded(query, (data) => html`<${ErrorBanner} error=${query.error} /><${RestoredBanner} query=${query} />
-      <${BackupSummary} data=${data} />
+      <${BackupSummary} data=${data}><${AdoptButton} data=${data} reload=${query.reload} /><//>
       <div class="backup-list">${backupList(data, query.reload)}</div>
       <${Recovery} data=${data} reload=${query.reload} />`)}
   <//>`;

@@ -4,6 +4,9 @@ import { translator } from "../../lib/i18n.js";
 
 export const t = translator({
   accessKeyId: { en: "Access key ID", de: "Zugriffsschlüssel-ID", "zh-Hans": "访问密钥 ID", "zh-Hant": "存取金鑰 ID" },
+  adopt: { en: "Use as a new destination", de: "Als neues Ziel verwenden", "zh-Hans": "用作新的备份目标", "zh-Hant": "作為新的備份目的地" },
+  adoptQuestion: { en: "Was the destination replaced on purpose?", de: "Wurde das Ziel absichtlich ersetzt?", "zh-Hans": "备份目标是有意更换的吗？", "zh-Hant": "備份目的地是刻意更換的嗎？" },
+  adoptText: { en: "{url} is not the storage that earlier backups went to. If its volume is only unmounted, mount it instead. Otherwise backups would go to the node's own disk.", de: "{url} ist nicht der Speicher der bisherigen Backups. Wenn das Volume nur ausgehängt ist, hängen Sie es stattdessen ein. Sonst landen die Backups auf der Festplatte des Knotens.", "zh-Hans": "{url} 不是以前的备份所用的存储。如果只是卷未挂载，请改为挂载该卷，否则备份会写入节点自己的磁盘。", "zh-Hant": "{url} 不是先前備份所用的儲存空間。如果只是磁碟區未掛載，請改為掛載該磁碟區，否則備份會寫入節點本身的磁碟。" },
   anyNode: { en: "Any node", de: "Beliebiger Knoten", "zh-Hans": "任意节点", "zh-Hant": "任一節點" },
   backupNamed: { en: "Backup {id}", de: "Backup {id}", "zh-Hans": "备份 {id}", "zh-Hant": "備份 {id}" },
   backUpNow: { en: "Back up now", de: "Jetzt sichern", "zh-Hans": "立即备份", "zh-Hant": "立即備份" },

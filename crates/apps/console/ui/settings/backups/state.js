@@ -15,6 +15,7 @@ import { t } from "./messages.js";
 export const PATH = "/settings/backups";
 /** The number of intervals after which the last complete backup is stale. */
 const STALE_INTERVALS = 2;
+const CLOCK_TOLERANCE_MS = 60_000;
 const TONES = { unconfigured: "warn", failing: "bad", damaged: "bad", partial: "bad", missing: "warn", stale: "bad", paused: "warn", unscheduled: "warn", current: "ok" };
 
 /** @param {AbortSignal} signal @returns {Promise<Backups>} */
@@ -38,6 +39,9 @@ export const isRunning = ({ state }) => state === "BACKUP_STATE_RUNNING";
 /** A backup contains what was written before it started. @param {backup.Backup} backup */
 const ageMs = ({ startedWallMs }) => connection.now() - Number(startedWallMs);
 
+/** The age of a backup from the future, which a wrong clock made, is unknown. @param {backup.Backup} backup */
+const hasAge = (backup) => ageMs(backup) > -CLOCK_TOLERANCE_MS;
+
 /** Returns what an admin should know first, with the server's error if there is one. @param {Backups} data @returns {[Condition, string?]} */
 function conditionOf({ settings, backups, pausedAfterRestore }) {
   const [ended, complete] = [backups.find((backup) => !isRunning(backup)), backups.find(isComplete)];
@@ -49,15 +53,15 @@ function conditionOf({ settings, backups, pausedAfterRestore }) {
   if (pausedAfterRestore) return ["paused"];
   if (!complete) return ["missing"];
   if (intervalMs === 0) return ["unscheduled"];
-  return [ageMs(complete) > STALE_INTERVALS * intervalMs ? "stale" : "current"];
+  return [!hasAge(complete) || ageMs(complete) > STALE_INTERVALS * intervalMs ? "stale" : "current"];
 }
 
 /** Says whether the data is protected. `children` appear at its end. @param {{data: Backups, children?: import("../../lib/preact.js").Children}} props */
 export function BackupSummary({ data, children }) {
   const [condition, error] = conditionOf(data);
-  const [tone, usable] = [TONES[condition], data.backups.find(isUsable)];
+  const [tone, usable] = [TONES[condition], data.backups.filter(hasAge).find(isUsable)];
   const facts = [
-    usable ? t("lastAge", { age: duration(ageMs(usable), "long") }) : t("lastNone"),
+    usable ? t("lastAge", { age: duration(Math.max(0, ageMs(usable)), "long") }) : t("lastNone"),
     Number(data.nextWallMs) > 0 && t("nextAt", { time: dateTime(data.nextWallMs) }),
   ];
   return html`<section class="banner backup-summary ${tone}" aria-label=${t("summary")}>

@@ -43,13 +43,20 @@ export function StateRow({ health, title, state, detail }) {
   </li>`;
 }
 
+/** Shows why inbound messages are waiting, if any are. @param {{error: string}} props */
+function InboundState({ error }) {
+  if (!error) return null;
+  return html`<${StateRow} health="CHANNEL_HEALTH_DEGRADED" title=${t("inbound")} state=${t("inboundDelayed")} detail=${error} />`;
+}
+
 /** @param {{channel: channels.Channel}} props */
-export function SiteStates({ channel: { sites, health } }) {
+export function SiteStates({ channel: { sites, health, inboundError } }) {
   if (health === "CHANNEL_HEALTH_DISABLED") return html`<div class="banner warn">${icon("pause")}<p>${t("disabledText")}</p></div>`;
   if (sites.length === 0) return html`<p class="muted full">${t("noProbes")}</p>`;
   return html`<ul class="site-states full">${sites.map(({ site, health, error, sinceWallMs }) => html`<${StateRow} key=${site}
     health=${health} title=${connection.siteName(site)} state=${t(health)}
-    detail=${[Number(sinceWallMs) > 0 && t("since", { time: dateTime(sinceWallMs) }), error].filter(Boolean).join(" · ")} />`)}</ul>`;
+    detail=${[Number(sinceWallMs) > 0 && t("since", { time: dateTime(sinceWallMs) }), error].filter(Boolean).join(" · ")} />`)}
+    <${InboundState} error=${inboundError} /></ul>`;
 }
 
 /** @param {{title: string, error: string, success: string}} props */
@@ -73,6 +80,7 @@ function TestDialog({ account, onClose }) {
         ${data.probes.map(({ site, error, latencyMs }) => html`<${Result} title=${connection.siteName(site)} error=${error}
           success=${latency(latencyMs)} />`)}
         ${(data.sent || data.sendError) && html`<${Result} title=${request.address} error=${data.sendError} success=${t("accepted")} />`}
+        <${InboundState} error=${data.inboundError} />
       </ul>`}
     </div>
     <${ErrorBanner} error=${error} />

@@ -61,6 +61,8 @@ export const t = translator({
   hotlines: { en: "Hotlines", de: "Hotlines", "zh-Hans": "热线", "zh-Hant": "服務專線" },
   hotlinesText: { en: "Antiphon redirects each call to the PBX of a site that is open. It carries no audio.", de: "Antiphon leitet jeden Anruf an die Telefonanlage eines geöffneten Standorts um und überträgt selbst keine Sprache.", "zh-Hans": "Antiphon 将每通来电重定向到营业中站点的 PBX，不传输语音。", "zh-Hant": "Antiphon 將每通來電重新導向至服務中站點的 PBX，不傳輸語音。" },
   hoursOf: { en: "Hours of the queue", de: "Zeiten der Warteschlange", "zh-Hans": "按队列营业时间", "zh-Hant": "依佇列服務時間" },
+  inbound: { en: "Incoming messages", de: "Eingehende Nachrichten", "zh-Hans": "收到的消息", "zh-Hant": "收到的訊息" },
+  inboundDelayed: { en: "Delayed", de: "Verzögert", "zh-Hans": "延迟", "zh-Hant": "延遲" },
   incomingCalls: { en: "Incoming calls", de: "Eingehende Anrufe", "zh-Hans": "来电", "zh-Hant": "來電" },
   language: { en: "Language", de: "Sprache", "zh-Hans": "语言", "zh-Hant": "語言" },
   leaveMessage: { en: "Leave a message", de: "Nachricht hinterlassen", "zh-Hans": "留言", "zh-Hant": "留言" },

@@ -33,7 +33,7 @@ export function ConfirmEnd({ conversation, onCancel }) {
 /** @param {{conversation: Conversation, onRestart?: () => void}} props */
 export function Ended({ conversation, onRestart }) {
   const [items, { id, answeredMs, isSurveySkipped }] = [conversation.items.value, conversation.shared.value];
-  if (items.length < Number(conversation.summary.value?.lastSequence)) return null;
+  if (Number(items.at(-1)?.sequence ?? 0) < Number(conversation.summary.value?.lastSequence)) return null;
   const bot = items.find((item) => item.message?.author?.kind === "KIND_BOT")?.message?.author;
   const helper = !isSurveySkipped && (conversation.agent.value ?? bot);
   return html`<div class="stack after" tabindex="-1" ref=${helper ? undefined : catchFocus}>

@@ -33,6 +33,8 @@ methods! {
     revert_routing_config(RevertRoutingConfigRequest) -> RevertRoutingConfigResponse;
     get_log_level(GetLogLevelRequest) -> GetLogLevelResponse;
     set_log_level(SetLogLevelRequest) -> SetLogLevelResponse;
+    confirm_clock(ConfirmClockRequest) -> ConfirmClockResponse;
+    set_timing_profile(SetTimingProfileRequest) -> SetTimingProfileResponse;
     reload_config(ReloadConfigRequest) -> ReloadConfigResponse;
     get_support_bundle(GetSupportBundleRequest) -> GetSupportBundleResponse;
     list_spooled_messages(ListSpooledMessagesRequest) -> ListSpooledMessagesResponse;

@@ -1,0 +1,25 @@
+//! `antiphon profile`: changes the cluster's timing profile.
+
+use cli_core::connection::CliConnection;
+use cli_core::error::{CliError, Exit};
+use cli_core::json;
+use cli_kit::OutputFormat;
+use proto_api::v1::SetTimingProfileRequest;
+
+use crate::args::ProfileCommand;
+
+/// Runs `antiphon profile`.
+pub async fn run(command: ProfileCommand) -> Result<Exit, CliError> {
+    let ProfileCommand::Set { profile, conn } = command;
+    let conn = CliConnection::from_args(&conn)?;
+    let request = SetTimingProfileRequest {
+        profile: profile.as_str().to_owned(),
+        ..SetTimingProfileRequest::default()
+    };
+    let done = conn.client.call(request).await?;
+    match conn.output {
+        OutputFormat::Json => json::print("SetTimingProfileResponse", &done)?,
+        OutputFormat::Table => eprintln!("the cluster uses timing profile {}", done.profile),
+    }
+    Ok(Exit::Ok)
+}

@@ -1,0 +1,83 @@
+//! Begins the [`Era`] of a restored or recovered cluster, so that it issues no number twice.
+//!
+//! Each group's state is stored as a snapshot whose log index is the era. Conversation IDs and
+//! sessions are log indexes, so they continue above it like the other counters.
+
+use std::io;
+
+use acd::Cell;
+use codec::snapshot::{CellChunks, ControlChunks};
+use control_state::CONTROL_GROUP;
+use platform::Env;
+use raft::Member;
+use records::Era;
+use storage::{GroupId, NodeIdentity, SnapshotStore, Wal};
+use topology::ControlStateMachine;
+use types::ids::CellId;
+
+const DAY_US: u64 = 86_400_000_000;
+
+/// Returns a new era for a cluster whose data is from `data_wall_ms`.
+///
+/// If the clock is behind the data, it cannot tell two restores of one backup apart. A random
+/// distance from the data then does.
+pub(crate) fn choose(env: &Env, control: &ControlStateMachine, data_wall_ms: u64) -> Era {
+    let now_us = env.clock.now_ms().saturating_mul(1_000);
+    let data_us = data_wall_ms.saturating_mul(1_000);
+    let reached = data_us.max(control.records().revision());
+    Era::above(match now_us > reached {
+        true => now_us,
+        false => reached + DAY_US + env.random.below(365 * DAY_US),
+    })
+}
+
+/// Writes the groups of a stopped single-node cluster.
+pub(crate) struct EraWriter {
+    pub(crate) era: Era,
+    pub(crate) wall_ms: u64,
+    pub(crate) identity: NodeIdentity,
+    /// The cells of the new cluster.
+    pub(crate) cells: Vec<CellId>,
+    pub(crate) snapshots: SnapshotStore,
+    pub(crate) wal: Wal,
+}
+
+impl EraWriter {
+    /// Writes the control group, whose state has already begun the era.
+    pub(crate) async fn write_control(&self, control: &ControlStateMachine) -> io::Result<()> {
+        self.write(CONTROL_GROUP, ControlChunks::new(control)).await
+    }
+
+    /// Begins the era in a cell, and writes it.
+    pub(crate) async fn write_cell(&self, mut cell: Cell) -> io::Result<()> {
+        let cluster_id = &self.identity.cluster_id;
+        cell.begin_era(self.era, &self.cells, cluster_id, self.wall_ms);
+        let group = cell.state().meta().cell.0;
+        self.write(group, CellChunks::new(cell.freeze())).await
+    }
+
+    async fn write(&self, group: u32, chunks: impl Iterator<Item = Vec<u8>>) -> io::Result<()> {
+        let member = Member {
+            name: self.identity.node_name.clone(),
+            site: self.identity.site.clone(),
+        };
+        let log = self.wal.group(GroupId(group));
+        let voter = (self.identity.node_id, member);
+        raft::import_state((&self.snapshots, &log), voter, self.era.number(), chunks).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn clock_that_is_behind_the_data_still_gives_distinct_eras_beyond_it() {
+        let env = platform::memory::env(1);
+        let data_wall_ms = env.clock.now_ms() + 1_000;
+        let choose = || choose(&env, &ControlStateMachine::new(), data_wall_ms).number();
+        let (first, second) = (choose(), choose());
+        assert!(first.min(second) > data_wall_ms * 1_000);
+        assert!(first.abs_diff(second) > 1_000_000_000);
+    }
+}

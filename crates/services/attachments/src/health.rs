@@ -1,0 +1,142 @@
+//! Reports the files that have too few copies, and how full this node's quota is.
+//!
+//! Invariant: the result of a sweep counts only for the circumstances in which it started. From the
+//! moment that a node joins, leaves or returns, the cluster is not healthy until the next sweep.
+
+use std::collections::BTreeMap;
+
+use parking_lot::Mutex;
+use prometheus::IntGauge;
+use service_kit::{CONTROL_GROUP, ClusterNode, Entity as _, ProblemSource, Quota};
+use telemetry::metrics::{MetricDesc, MetricKind, Registry, register};
+use types::ids::AccountId;
+use types::routing_config::Residency;
+
+use crate::Attachments;
+use crate::stored::File;
+
+const UNDER_REPLICATED: MetricDesc = MetricDesc {
+    name: "antiphon_attachments_under_replicated",
+    kind: MetricKind::Gauge,
+    help: "Files that have too few copies, among those that this node is responsible for.",
+    labels: &[],
+};
+
+/// The metrics that the service adds to the node's registry.
+pub const METRICS: &[MetricDesc] = &[UNDER_REPLICATED];
+
+/// Everything that decides whether a file needs another copy.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Circumstances {
+    nodes: Vec<ClusterNode>,
+    pub(crate) cells: Vec<u32>,
+    /// The accounts whose files may not be stored everywhere.
+    residencies: BTreeMap<AccountId, Residency>,
+    /// The number of local files that were found damaged or missing since the node started.
+    lost_files: u64,
+}
+
+/// The result of a sweep.
+#[derive(Debug, Clone)]
+pub(crate) struct Finding {
+    pub(crate) circumstances: Circumstances,
+    /// The number of files that have too few copies.
+    pub(crate) short_files: u64,
+    /// Why copying failed, if it was tried.
+    pub(crate) error: Option<String>,
+}
+
+pub(crate) struct Health {
+    latest: Mutex<Option<Finding>>,
+    under_replicated: IntGauge,
+}
+
+impl Health {
+    pub(crate) fn new(registry: &Registry) -> Self {
+        let gauge = IntGauge::new(UNDER_REPLICATED.name, UNDER_REPLICATED.help);
+        let under_replicated = gauge.expect("the metric's name is valid");
+        register(registry, &under_replicated);
+        Self {
+            latest: Mutex::default(),
+            under_replicated,
+        }
+    }
+
+    pub(crate) fn publish(&self, finding: Finding) {
+        self.under_replicated.set(finding.short_files as i64);
+        *self.latest.lock() = Some(finding);
+    }
+}
+
+impl Attachments {
+    pub(crate) fn circumstances(&self) -> Circumstances {
+        let config = self.context.cluster.routing_config();
+        let accounts = config.iter().flat_map(|config| &config.channel_accounts);
+        let restricted = accounts.filter(|(_, account)| !account.residency.is_anywhere());
+        let mut cells = self.context.store.groups();
+        cells.retain(|group| *group != CONTROL_GROUP);
+        Circumstances {
+            nodes: self.context.cluster.nodes(),
+            cells,
+            residencies: restricted
+                .map(|(id, account)| (id.clone(), account.residency.clone()))
+                .collect(),
+            lost_files: self.local.lost_files(),
+        }
+    }
+
+    /// Returns true if this node has no files, or knows that it is leaving and has since found enough
+    /// copies of them on the nodes that stay.
+    pub(crate) fn has_handed_over(&self) -> bool {
+        let now = self.circumstances();
+        let is_leaving =
+            |node: &ClusterNode| node.name == self.context.node_name && node.is_leaving;
+        let is_complete =
+            |finding: &Finding| finding.circumstances == now && finding.short_files == 0;
+        self.local.used_bytes() == 0
+            || (now.nodes.iter().any(is_leaving)
+                && self.health.latest.lock().as_ref().is_some_and(is_complete))
+    }
+
+    /// Returns false if this node knows of no file at all.
+    fn knows_files(&self, cells: &[u32]) -> bool {
+        let mut replicas = (cells.iter()).filter_map(|cell| self.context.store.replica(*cell));
+        self.local.used_bytes() > 0
+            || replicas.any(|replica| replica.records().usage_of(File::KIND).records > 0)
+    }
+}
+
+impl ProblemSource for Attachments {
+    fn problems(&self) -> Vec<String> {
+        let (now, latest) = (self.circumstances(), self.health.latest.lock().clone());
+        let problem = match latest {
+            Some(finding) if finding.short_files > 0 => {
+                let subject = match finding.short_files {
+                    1 => "1 file has".to_owned(),
+                    count => format!("{count} files have"),
+                };
+                let state = finding.error.unwrap_or("copying is in progress".to_owned());
+                Some(format!("{subject} too few copies: {state}"))
+            }
+            Some(finding) if finding.circumstances == now => None,
+            _ => (self.knows_files(&now.cells))
+                .then(|| "the copies of its files are being checked".to_owned()),
+        };
+        let full_disk = self.local.lacks_disk_space().then(|| {
+            "files are refused, because the remaining disk space is reserved for the log; free up \
+             space or enlarge the disk"
+                .to_owned()
+        });
+        problem.into_iter().chain(full_disk).collect()
+    }
+
+    fn quotas(&self) -> Vec<Quota> {
+        vec![Quota {
+            name: "files",
+            scope: String::new(),
+            used: self.local.used_bytes(),
+            limit: self.local.quota_bytes,
+            advice: "at 100%, the node accepts no files; raise attachments.local_quota_mib",
+        }]
+    }
+}

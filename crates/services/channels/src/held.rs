@@ -1,0 +1,523 @@
+//! Keeps the inbound messages and files that cannot be stored yet, and stores them later.
+//!
+//! A message is held if its queue is full, for example, and a file if the nodes have no space. The
+//! provider is then told that the message has arrived, so the ones behind it are not delayed.
+//!
+//! Invariant: a sender's held messages are stored in order, and before their later ones. A held file
+//! delays nothing, and follows as a message of its own.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use adapters::{FileContent, InboundFile, InboundMessage};
+use prost::Message as _;
+use proto_api::v1::{Attachment, ErrorReason, Refusal};
+use records::Record;
+use requests::errors::{internal, refusal};
+use requests::limits::SHORT_BYTES_MAX;
+use service_kit::{Address, Entity, Headroom, Order, Scan, Snapshot, Stored, Timer, Transaction};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::compose::{self, Part, truncate};
+use crate::inbound::{
+    Arrival, FileFailure, NOT_DOWNLOADED, THREAD_BYTES_MAX, as_rejected, is_permanent,
+    refusal_remark, shown_name,
+};
+use crate::model::{hash, identity, identity_id};
+use crate::rules::{backoff, millis};
+use crate::service::{LEADER_WAIT, Service};
+use crate::stored::{Download, Held, HeldChunk, HeldPart};
+
+/// The held messages may use a cell's quota divided by this number.
+const QUOTA_DIVISOR: u64 = 8;
+const CHUNK_BYTES: usize = 192 * 1024;
+/// How long after a piece of a file was stored its `Held` must exist.
+const CHUNK_CHECK_MS: u64 = 3_600_000;
+/// The attempts, over at least a week, for which a message waits while the routing configuration lacks
+/// its account.
+const UNKNOWN_ACCOUNT_ATTEMPTS_MAX: u32 = 40_000;
+/// The index key of the messages and files that have not been tried yet.
+const UNTRIED_KEY: &str = "untried";
+/// The attempts, over at least a day, after which a file that the provider does not return becomes
+/// a remark. A file that only lacks space waits without a limit.
+const DOWNLOAD_FAILURES_MAX: u32 = 1_400;
+/// The time for downloading and storing one held file.
+const FILE_TIMEOUT: Duration = Duration::from_secs(90);
+/// The senders of one account whose held messages are stored at the same time.
+const SENDERS_IN_FLIGHT: usize = 4;
+/// The pause after a failed attempt, which limits the attempts however many messages wait.
+const MESSAGE_PAUSE: Duration = Duration::from_secs(1);
+/// The same for files, which are downloaded again for each attempt.
+const FILE_PAUSE: Duration = Duration::from_secs(15);
+
+/// A file that could not be stored with its message.
+pub(crate) struct LateFile<'a> {
+    /// The position among the message's files.
+    pub(crate) index: usize,
+    pub(crate) file: &'a InboundFile,
+    pub(crate) reason: &'a str,
+}
+
+/// Returns the index key of an account's held files, or of its held messages.
+pub(crate) fn waiting_key(account: &str, is_file: bool) -> String {
+    let what = if is_file { "files" } else { "messages" };
+    format!("{what}/{account}")
+}
+
+/// Returns the index key of a sender's held messages.
+fn line_key(sender: &Address) -> String {
+    format!("line/{}", identity_id(sender))
+}
+
+fn message_key(message_id: &str) -> String {
+    format!("id/{message_id}")
+}
+
+impl Entity for Held {
+    const KIND: &'static str = "channel_held";
+    const RESERVED: bool = true;
+
+    fn id(&self) -> String {
+        self.id.clone()
+    }
+
+    fn index_keys(&self) -> Vec<String> {
+        let mut keys = vec![waiting_key(&self.account, self.file.is_some())];
+        keys.extend(self.file.is_none().then(|| line_key(&self.identity())));
+        keys.extend((self.attempts == 0).then(|| UNTRIED_KEY.to_owned()));
+        keys
+    }
+
+    fn unique_keys(&self) -> Vec<String> {
+        vec![message_key(&self.message_id)]
+    }
+
+    fn due_at_ms(&self) -> u64 {
+        self.due_wall_ms
+    }
+}
+
+impl Entity for HeldChunk {
+    const KIND: &'static str = "channel_held_chunk";
+    const RESERVED: bool = true;
+
+    fn id(&self) -> String {
+        self.id.clone()
+    }
+
+    fn due_at_ms(&self) -> u64 {
+        self.check_wall_ms
+    }
+}
+
+impl Held {
+    fn identity(&self) -> Address {
+        identity(&self.account, &self.sender)
+    }
+
+    pub(crate) fn text(&self) -> String {
+        self.parts.iter().map(|part| part.text.as_str()).collect()
+    }
+
+    fn to_message(&self) -> InboundMessage {
+        InboundMessage {
+            sender: self.sender.clone(),
+            sender_name: self.sender_name.clone(),
+            language: self.language.clone(),
+            text: self.text(),
+            sent_ms: self.sent_ms,
+            is_automatic: self.is_automatic,
+            thread: self.thread.clone(),
+            reply_tokens: self.reply_tokens.clone(),
+            ..InboundMessage::default()
+        }
+    }
+
+    fn chunks(&self) -> Scan {
+        Scan::prefix(HeldChunk::KIND, Order::Id, &format!("{}/", self.id))
+    }
+}
+
+/// Returns the bytes that a cell's held messages and files use.
+pub(crate) fn used_bytes(records: &Snapshot) -> u64 {
+    records.0.usage_of(Held::KIND).bytes + records.0.usage_of(HeldChunk::KIND).bytes
+}
+
+impl Service {
+    pub(crate) fn held_quota_bytes(&self, cell: u32) -> u64 {
+        self.context.store.quota_bytes(cell) / QUOTA_DIVISOR
+    }
+
+    /// Returns a sender's oldest held message. If the cell does not answer, it finds none, because
+    /// a message out of order is better than a delayed one.
+    pub(crate) async fn first_held(&self, sender: &Address) -> Option<Held> {
+        let (cell, key) = (self.account_cell(&sender.account).ok()?, line_key(sender));
+        let found = timeout(2 * LEADER_WAIT, self.find_available(cell, &key)).await;
+        found.ok()?.ok()?
+    }
+
+    pub(crate) async fn is_held(&self, id: &str, account: &str) -> Result<bool, Refusal> {
+        let (cell, key) = (self.account_cell(account)?, message_key(id));
+        Ok(self.find_available::<Held>(cell, &key).await?.is_some())
+    }
+
+    /// Returns a sender's held messages and files.
+    pub(crate) async fn held_from(
+        &self,
+        cell: u32,
+        sender: &Address,
+    ) -> Result<Vec<Held>, Refusal> {
+        let scan = Scan::prefix(Held::KIND, Order::Id, &identity_id(sender));
+        self.scan_all(cell, scan).await
+    }
+
+    /// Returns a record with everything but its ID and its content.
+    fn envelope(&self, arrival: &Arrival<'_>, reason: &str) -> Held {
+        let (message, owner) = (arrival.message, arrival.owner());
+        let tokens = message.reply_tokens.iter().take(8);
+        let thread = Some(&message.thread).filter(|thread| thread.len() <= THREAD_BYTES_MAX);
+        Held {
+            account: arrival.sender.account.clone(),
+            message_id: arrival.id.clone(),
+            sender: arrival.sender.customer.clone(),
+            sender_name: truncate(&message.sender_name, SHORT_BYTES_MAX).to_owned(),
+            language: truncate(&message.language, SHORT_BYTES_MAX).to_owned(),
+            sent_ms: message.sent_ms,
+            is_automatic: message.is_automatic,
+            thread: thread.cloned().unwrap_or_default(),
+            reply_tokens: tokens.cloned().collect(),
+            owner_account: owner.account,
+            owner_customer: owner.customer,
+            reason: truncate(reason, 512).to_owned(),
+            due_wall_ms: self.now_ms() + millis(MESSAGE_PAUSE),
+            ..Held::default()
+        }
+    }
+
+    /// Returns the local replica of a cell. A node without one sees no records, and so relies on the
+    /// quota of the whole store.
+    fn local_records(&self, cell: u32) -> Snapshot {
+        let replica = self.context.store.replica(cell);
+        Snapshot(replica.map(|found| found.records()).unwrap_or_default())
+    }
+
+    /// Returns true if a copy of a file leaves half of the store and of the held messages' quota.
+    fn has_ample_room(&self, cell: u32, bytes: usize) -> bool {
+        let (records, bytes) = (self.local_records(cell), bytes as u64);
+        records.0.revision() > 0
+            && used_bytes(&records) + bytes <= self.held_quota_bytes(cell) / 2
+            && records.0.usage().bytes + bytes <= self.context.store.quota_bytes(cell) / 2
+    }
+
+    fn check_room_to_hold(&self, cell: u32, bytes: usize) -> Result<(), Refusal> {
+        let records = self.local_records(cell);
+        // Half of the headroom that held messages could use is kept for follow-ups and workers.
+        let quota_bytes = self.context.store.quota_bytes(cell);
+        let store_bytes_max = Headroom::Upkeep.limit_bytes(quota_bytes) - quota_bytes / 16;
+        if used_bytes(&records) + bytes as u64 > self.held_quota_bytes(cell)
+            || records.0.usage().bytes + bytes as u64 > store_bytes_max
+        {
+            let message =
+                "the held messages have reached their quota; raise records.cell_quota_mib";
+            return Err(refusal(ErrorReason::RecordQuotaExceeded, message));
+        }
+        Ok(())
+    }
+
+    /// Holds a message behind the sender's other held messages.
+    pub(crate) async fn hold_message(
+        &self,
+        arrival: &Arrival<'_>,
+        parts: &[Part],
+        reason: &str,
+    ) -> Result<(), Refusal> {
+        let cell = self.account_cell(&arrival.sender.account)?;
+        let prefix = format!("{}/message/", identity_id(&arrival.sender));
+        let newest = Scan {
+            reverse: true,
+            limit: 1,
+            ..Scan::prefix(Held::KIND, Order::Id, &prefix)
+        };
+        let last = self.context.store.scan::<Held>(cell, newest).await?.items;
+        let position = |last: &Stored<Held>| last.value.id.strip_prefix(&prefix)?.parse().ok();
+        let position: u64 = last.first().and_then(position).unwrap_or(0);
+        let encode = |file: &Attachment| file.encode_to_vec().into();
+        let part = |part: &Part| HeldPart {
+            text: part.text.clone(),
+            attachments: part.attachments.iter().map(encode).collect(),
+        };
+        let held = Held {
+            id: format!("{prefix}{:020}", position + 1),
+            parts: parts.iter().map(part).collect(),
+            ..self.envelope(arrival, reason)
+        };
+        self.check_room_to_hold(cell, held.encoded_len())?;
+        let mut writes = Transaction::default();
+        writes.create(&held);
+        self.commit(cell, writes).await.map(drop)
+    }
+
+    /// Holds a file. Someone may delete a mail from its mailbox, so a file that came with its message
+    /// is copied, unless space is short and the provider keeps it.
+    pub(crate) async fn hold_file(
+        &self,
+        arrival: &Arrival<'_>,
+        late: LateFile<'_>,
+    ) -> Result<(), Refusal> {
+        let cell = self.account_cell(&arrival.sender.account)?;
+        let message_id = hash(&[&arrival.id, &late.index.to_string()]);
+        let id = format!("{}/file/{message_id}", identity_id(&arrival.sender));
+        let (reference, bytes) = match (&late.file.content, &*arrival.message.files_reference) {
+            (FileContent::Remote(reference), _) => (reference.clone(), &[][..]),
+            (FileContent::Inline(bytes), kept)
+                if kept.is_empty() || self.has_ample_room(cell, bytes.len()) =>
+            {
+                (String::new(), &bytes[..])
+            }
+            (FileContent::Inline(_), kept) => (format!("{kept}/{}", late.index), &[][..]),
+        };
+        let held = Held {
+            id,
+            message_id,
+            file: Some(Download {
+                reference,
+                name: shown_name(&late.file.name),
+                ..Download::default()
+            }),
+            ..self.envelope(arrival, late.reason)
+        };
+        self.check_room_to_hold(cell, held.encoded_len() + bytes.len())?;
+        // After a failure, the provider delivers the message again, which replaces the chunks.
+        for (position, data) in bytes.chunks(CHUNK_BYTES).enumerate() {
+            let mut writes = Transaction::default();
+            writes.put(&HeldChunk {
+                id: format!("{}/{position:05}", held.id),
+                data: data.to_vec().into(),
+                check_wall_ms: self.now_ms() + CHUNK_CHECK_MS,
+            });
+            self.commit(cell, writes).await?;
+        }
+        let mut writes = Transaction::default();
+        writes.put(&held);
+        self.commit(cell, writes).await.map(drop)
+    }
+
+    /// Deletes everything that is held for a sender, including the pieces of unfinished files.
+    pub(crate) async fn erase_held(&self, cell: u32, sender: &Address) -> Result<(), Refusal> {
+        for held in self.held_from(cell, sender).await? {
+            self.release(cell, &held).await?;
+        }
+        let pieces = Scan::prefix(HeldChunk::KIND, Order::Id, &identity_id(sender));
+        for chunk in self.scan_all::<HeldChunk>(cell, pieces).await? {
+            let mut writes = Transaction::default();
+            writes.delete::<HeldChunk>(&chunk.id);
+            self.commit(cell, writes).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes a held message or file.
+    pub(crate) async fn release(&self, cell: u32, held: &Held) -> Result<(), Refusal> {
+        let mut writes = Transaction::default();
+        for chunk in self.scan_all::<HeldChunk>(cell, held.chunks()).await? {
+            writes.delete::<HeldChunk>(&chunk.id);
+        }
+        writes.delete::<Held>(&held.id);
+        self.commit(cell, writes).await.map(drop)
+    }
+
+    /// Stores a held message or file in its conversation, or as rejected data if that can never
+    /// succeed. A failed download is counted in `held`.
+    async fn store_held(&self, cell: u32, held: &mut Held) -> Result<(), Refusal> {
+        let (sender, message) = (held.identity(), held.to_message());
+        let stored = async {
+            if self.is_seen(&held.message_id, &sender).await? {
+                return Ok(());
+            }
+            let mut arrival = self.arrival(&held.message_id, sender, &message).await?;
+            arrival.is_late_file = held.file.is_some();
+            let parts = match held.file.clone() {
+                Some(file) => self.late_file_parts((cell, held), &arrival, file).await?,
+                None => self.held_parts(held, &arrival.owner()).await?,
+            };
+            self.store_parts(&arrival, parts).await
+        };
+        match stored.await {
+            Err(refused)
+                if refused.reason() == ErrorReason::AccountNotFound
+                    && held.attempts < UNKNOWN_ACCOUNT_ATTEMPTS_MAX =>
+            {
+                Err(refused)
+            }
+            Err(refused) if is_permanent(&refused) => {
+                let rejected = as_rejected(&message, &refused.message);
+                self.reject(&held.account, &held.message_id, &rejected)
+                    .await
+            }
+            result => result,
+        }
+    }
+
+    /// Returns a held message's parts. If it now joins the conversation of another identity, that
+    /// identity gets a copy of each file.
+    async fn held_parts(&self, held: &Held, owner: &Address) -> Result<Vec<Part>, Refusal> {
+        let first_owner = identity(&held.owner_account, &held.owner_customer);
+        let mut parts = Vec::new();
+        for part in &held.parts {
+            let mut attachments = Vec::new();
+            for encoded in &part.attachments {
+                let file = Attachment::decode(&**encoded);
+                let file = file.map_err(|_| internal("a stored channel_held is corrupt"))?;
+                if *owner != first_owner {
+                    let files = self.context.links.files.get()?;
+                    match files.get(&first_owner, &file.id).await {
+                        Ok((_, bytes)) => drop(files.put(owner, &file.name, bytes).await?),
+                        // The file has expired, as it would have in the conversation.
+                        Err(refused) if refused.reason() == ErrorReason::NotFound => {}
+                        Err(refused) => return Err(refused),
+                    }
+                }
+                attachments.push(file);
+            }
+            let text = part.text.clone();
+            parts.push(Part { text, attachments });
+        }
+        Ok(parts)
+    }
+
+    /// Stores a held file, and returns the message that brings it or says why it will never come.
+    async fn late_file_parts(
+        &self,
+        (cell, held): (u32, &mut Held),
+        arrival: &Arrival<'_>,
+        Download {
+            name, reference, ..
+        }: Download,
+    ) -> Result<Vec<Part>, Refusal> {
+        let chunks = self.scan_all::<HeldChunk>(cell, held.chunks()).await?;
+        let content = match reference.is_empty() {
+            true => FileContent::Inline(chunks.into_iter().flat_map(|chunk| chunk.data).collect()),
+            false => FileContent::Remote(reference),
+        };
+        let file = InboundFile { name, content };
+        let waits = |reason: &str| Err(refusal(ErrorReason::ResourceExhausted, reason));
+        let stored = self.store_file(arrival, &file, Instant::now() + FILE_TIMEOUT);
+        let (remark, files) = match stored.await {
+            Ok(attachment) => {
+                let remark = format!("The file {} belongs to an earlier message.", file.name);
+                (remark, vec![attachment])
+            }
+            Err(FileFailure::Refused(reason)) => (refusal_remark(&file.name, &reason), Vec::new()),
+            Err(FileFailure::NotStored(reason)) => {
+                return waits(reason.as_ref().unwrap_or(&held.reason));
+            }
+            Err(FileFailure::NotDownloaded) if held.download_failures < DOWNLOAD_FAILURES_MAX => {
+                held.download_failures += 1;
+                return waits(NOT_DOWNLOADED);
+            }
+            Err(FileFailure::NotDownloaded) => {
+                (refusal_remark(&file.name, NOT_DOWNLOADED), Vec::new())
+            }
+        };
+        Ok(compose::parts("", "", &[remark], &files))
+    }
+
+    /// Stores the sender's held messages that are ahead of `due`, and then `due` itself.
+    async fn store_through(&self, cell: u32, due: &mut Held) -> Result<(), Refusal> {
+        let key = line_key(&due.identity());
+        while let Some(Stored {
+            value: mut first, ..
+        }) = self.context.store.find::<Held>(cell, &key).await?
+            && first.id != due.id
+        {
+            self.store_held(cell, &mut first).await?;
+            self.release(cell, &first).await?;
+        }
+        self.store_held(cell, due).await?;
+        self.release(cell, due).await
+    }
+}
+
+pub(crate) struct HeldTimer(pub(crate) Arc<Service>);
+
+#[async_trait::async_trait]
+impl Timer for HeldTimer {
+    fn kind(&self) -> &'static str {
+        Held::KIND
+    }
+
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(millis(backoff(u32::MAX)))
+    }
+
+    /// A restored cluster cannot download files until it is resumed.
+    fn is_outbound(&self) -> bool {
+        true
+    }
+
+    fn admits(&self, due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
+        // An ID starts with the sender, and the first index key is the `waiting_key`.
+        let sender = due.key.id().split('/').next().unwrap_or_default();
+        // First attempts have slots of their own, so that a backlog does not delay them.
+        let is_untried =
+            |record: &Record| record.index_keys.iter().any(|key| &**key == UNTRIED_KEY);
+        let mut alike = 0;
+        for other in running {
+            if other.key.id().starts_with(sender) {
+                return false;
+            }
+            let is_same_line = other.index_keys.first() == due.index_keys.first();
+            alike += usize::from(is_same_line && is_untried(other) == is_untried(due));
+        }
+        match due.key.id().contains("/file/") {
+            true => alike == 0,
+            false => alike < SENDERS_IN_FLIGHT,
+        }
+    }
+
+    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
+        let (service, due) = (&self.0, Stored::<Held>::decode(due)?);
+        let mut held = due.value.clone();
+        let Err(refused) = service.store_through(cell, &mut held).await else {
+            return Ok(());
+        };
+        let (pause, attempts) = match held.file {
+            Some(_) => (FILE_PAUSE, held.attempts),
+            // A place in a queue is taken within 16 seconds.
+            None => (MESSAGE_PAUSE, held.attempts.min(5)),
+        };
+        held.attempts = held.attempts.saturating_add(1);
+        held.due_wall_ms = service.now_ms() + millis(backoff(attempts));
+        held.reason = truncate(&refused.message, 512).to_owned();
+        let mut writes = Transaction::default();
+        writes.update(&due, &held).use_reserve();
+        let committed = service.context.store.commit(cell, writes).await;
+        sleep(pause).await;
+        committed.map(drop)
+    }
+}
+
+/// Deletes the pieces of a file whose `Held` was never stored, for example after a failover.
+pub(crate) struct ChunkTimer(pub(crate) Arc<Service>);
+
+#[async_trait::async_trait]
+impl Timer for ChunkTimer {
+    fn kind(&self) -> &'static str {
+        HeldChunk::KIND
+    }
+
+    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
+        let (store, due) = (&self.0.context.store, Stored::<HeldChunk>::decode(due)?);
+        let (held_id, _) = due.value.id.rsplit_once('/').unwrap_or_default();
+        let mut writes = Transaction::default();
+        writes.require_unchanged(&due).use_reserve();
+        match store.get::<Held>(cell, held_id).await? {
+            Some(_) => writes.put(&HeldChunk {
+                check_wall_ms: 0,
+                ..due.value
+            }),
+            None => writes.delete::<HeldChunk>(&due.value.id),
+        };
+        store.commit(cell, writes).await.map(drop)
+    }
+}

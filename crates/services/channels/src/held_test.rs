@@ -1,0 +1,131 @@
+//! Tests of inbound messages and files that cannot be stored when they arrive.
+
+use adapters::{Event, FileContent, InboundFile, InboundMessage};
+use proto_api::v1::ErrorReason;
+use requests::errors::{RefusalExt as _, refusal};
+use service_kit::{DataSubject, Headroom, testing};
+
+use crate::fixture_test::{CHAT, Fixture, MAIL, wait, written};
+use crate::model::identity;
+use crate::v1::{ChannelHealth, GetChannelRequest, TestChannelRequest};
+
+fn fill_queue(node: &Fixture) {
+    let full = refusal(ErrorReason::QueueFull, "the queue is full").retry(5_000);
+    *node.world.queue_refusal.lock() = Some(full);
+}
+
+async fn health(node: &Fixture, account: &str) -> ChannelHealth {
+    let account = account.to_owned();
+    let found = node.call(GetChannelRequest { account }).await.unwrap();
+    found.channel.unwrap().health()
+}
+
+fn texts(node: &Fixture, id: &str) -> Vec<String> {
+    let messages = node.world.messages(id).into_iter();
+    messages.map(|(text, _)| text).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn full_queue_holds_new_messages_in_order_and_lets_follow_ups_through() {
+    for (account, cell) in [(MAIL, "c2"), (CHAT, "c1")] {
+        let node = Fixture::start().await;
+        node.write(account, "ann", "hello").await;
+        fill_queue(&node);
+        for text in ["one", "two", "one", "three"] {
+            node.write(account, "bob", text).await;
+        }
+        node.write(account, "ann", "more").await;
+        assert_eq!(texts(&node, &format!("{cell}-1")), ["hello", "more"]);
+        assert_eq!(health(&node, account).await, ChannelHealth::Degraded);
+        let test = TestChannelRequest {
+            request_id: node.id(),
+            account: account.to_owned(),
+            address: String::new(),
+        };
+        let error = "3 inbound messages or files are held: the queue is full";
+        assert_eq!(node.call(test).await.unwrap().inbound_error, error);
+        assert!(node.context.problems.list()[0].ends_with(error));
+
+        *node.world.queue_refusal.lock() = None;
+        node.write(account, "bob", "four").await;
+        wait(30).await;
+        let expected = ["one", "two", "three", "four"];
+        assert_eq!(texts(&node, &format!("{cell}-2")), expected);
+        assert_eq!(health(&node, account).await, ChannelHealth::Up);
+        assert!(node.context.problems.list().is_empty());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn file_without_space_delays_no_message_and_follows_later() {
+    let inline = || FileContent::Inline(vec![7; 300_000].into());
+    // The held messages have room for the file, but not ample room.
+    let mut config = config::Config::default();
+    config.records.cell_quota_mib = 4;
+    for (account, id, content, files_reference) in [
+        (MAIL, "c2-1", inline(), "1/7"),
+        (CHAT, "c1-1", inline(), ""),
+        (CHAT, "c1-1", FileContent::Remote("file".to_owned()), ""),
+    ] {
+        let node = Fixture::with(config.clone()).await;
+        let full = refusal(ErrorReason::NodeUnreachable, "no space").retry(2_000);
+        *node.world.file_refusal.lock() = Some(full);
+        let name = "a.png".to_owned();
+        let message = InboundMessage {
+            files: vec![InboundFile { name, content }],
+            files_reference: files_reference.to_owned(),
+            ..written("ann", "look")
+        };
+        node.deliver(account, Event::Message(message)).await;
+        node.write(account, "ann", "more").await;
+        let delayed = "look\n[The file a.png is delayed and will follow.]";
+        assert_eq!(texts(&node, id), [delayed, "more"]);
+        assert_eq!(health(&node, account).await, ChannelHealth::Degraded);
+
+        wait(60).await;
+        *node.world.file_refusal.lock() = None;
+        wait(90).await;
+        let late = "[The file a.png belongs to an earlier message.]";
+        assert_eq!(node.world.messages(id)[2..], [(late.to_owned(), 1)]);
+        assert_eq!(health(&node, account).await, ChannelHealth::Up);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn full_store_holds_new_mail_and_still_exchanges_messages_of_open_conversations() {
+    let mut config = config::Config::default();
+    config.records.cell_quota_mib = 1;
+    let node = Fixture::with(config).await;
+    node.write(MAIL, "ann", "hello").await;
+    testing::fill(&node.context.store, 2, Headroom::Traffic).await;
+    node.write(MAIL, "bob", "new").await;
+    node.write(MAIL, "ann", "more").await;
+    assert_eq!(texts(&node, "c2-1"), ["hello", "more"]);
+    assert_eq!(node.world.conversations.lock().len(), 1);
+
+    testing::fill(&node.context.store, 2, Headroom::Upkeep).await;
+    node.world.reply("c2-1", "answer");
+    node.write(MAIL, "eve", "new").await;
+    wait(5).await;
+    assert_eq!(node.sent(MAIL), ["answer"]);
+    let problems = node.context.problems.list().join("\n");
+    assert!(problems.contains("new messages are left at the provider"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn held_message_is_exported_and_erased_with_its_sender() {
+    let node = Fixture::start().await;
+    fill_queue(&node);
+    node.write(MAIL, "ann", "secret").await;
+    let data = node.context.links.personal_data.lock()[0].upgrade();
+    let data = data.unwrap();
+    let subject = DataSubject {
+        identity: identity(MAIL, "ann"),
+        conversation_ids: Vec::new(),
+    };
+    assert_eq!(data.export(&subject).await.unwrap()[0].1["text"], "secret");
+    data.erase(&subject).await.unwrap();
+    *node.world.queue_refusal.lock() = None;
+    wait(30).await;
+    assert!(node.world.conversations.lock().is_empty());
+}

@@ -1,0 +1,94 @@
+//! A worker's position in a group's feed, and the events that it has not handled.
+
+use proto_api::v1::Refusal;
+
+use crate::{Entity, Snapshot, Transaction, Worker};
+
+/// The number of gaps that a cursor tells apart. Beyond it, the two oldest become one.
+const GAPS_MAX: usize = 16;
+
+/// A period whose events left the feed before a worker had handled them.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct FeedGap {
+    /// The time of the last event before the gap, in Unix milliseconds, or 0 if it is unknown.
+    #[prost(uint64, tag = "1")]
+    pub from_wall_ms: u64,
+    /// The time of the first event after the gap, in Unix milliseconds.
+    #[prost(uint64, tag = "2")]
+    pub to_wall_ms: u64,
+}
+
+/// The position of a worker in a group's feed.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Cursor {
+    #[prost(string, tag = "1")]
+    pub(crate) worker: String,
+    /// The sequence number of the last event that the worker has handled.
+    #[prost(uint64, tag = "2")]
+    pub(crate) sequence: u64,
+    /// The number of events that left the feed before the worker had handled them.
+    #[prost(uint64, tag = "3")]
+    pub(crate) missed: u64,
+    /// The time of the last event that the worker has handled.
+    #[prost(uint64, tag = "4")]
+    pub(crate) wall_ms: u64,
+    /// When the missed events happened, oldest first.
+    #[prost(message, repeated, tag = "5")]
+    gaps: Vec<FeedGap>,
+}
+
+impl Entity for Cursor {
+    const KIND: &'static str = "cursor";
+    const RESERVED: bool = true;
+
+    fn id(&self) -> String {
+        self.worker.clone()
+    }
+}
+
+impl Cursor {
+    /// Notes that the events between the cursor and the oldest one in `records` are gone.
+    pub(crate) fn add_gap(&mut self, records: &Snapshot) {
+        let oldest = records.0.events_after(0).next();
+        self.gaps.push(FeedGap {
+            from_wall_ms: self.wall_ms,
+            to_wall_ms: oldest.map_or(self.wall_ms, |event| event.wall_ms),
+        });
+        if self.gaps.len() > GAPS_MAX {
+            let merged = self.gaps.remove(0);
+            self.gaps[0].from_wall_ms = merged.from_wall_ms;
+        }
+    }
+}
+
+/// What is missing from the records that a worker derives from a group's feed.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct WorkerBacklog {
+    /// The time of the oldest event whose writes are not committed yet, in Unix milliseconds.
+    pub pending_wall_ms: Option<u64>,
+    /// The periods whose events are lost.
+    pub gaps: Vec<FeedGap>,
+}
+
+impl WorkerBacklog {
+    /// Determines the backlog from any replica. A cursor does not move past events that need no
+    /// write, so this passes the events after it to `worker`, which must have no side effects.
+    ///
+    /// # Errors
+    /// Returns `INTERNAL` if the cursor is corrupt.
+    pub fn of(worker: &dyn Worker, group: u32, records: &Snapshot) -> Result<Self, Refusal> {
+        let stored = records.get::<Cursor>(worker.name())?;
+        let mut cursor = stored.map(|stored| stored.value).unwrap_or_default();
+        if cursor.sequence + 1 < *records.0.feed_range().start() {
+            cursor.add_gap(records);
+        }
+        let pending = records.0.events_after(cursor.sequence).find(|event| {
+            let mut writes = Transaction::default();
+            worker.handle(group, records, event, &mut writes).is_err() || !writes.is_empty()
+        });
+        Ok(Self {
+            pending_wall_ms: pending.map(|event| event.wall_ms),
+            gaps: cursor.gaps,
+        })
+    }
+}
