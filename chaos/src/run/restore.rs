@@ -182,7 +182,13 @@ impl ScenarioRun<'_> {
                 reason: "restored".to_owned(),
                 ..Default::default()
             };
-            Ok(client.call(request).await?)
+            match client.call(request).await {
+                // A conversation whose customer is gone can end by itself at any moment.
+                Err(error) if error.reason != api::ErrorReason::ConversationClosed => {
+                    Err(error.into())
+                }
+                _ => Ok(()),
+            }
         }))
         .await?;
         let left = settle(async || self.remote_reservations().await, |it| *it == 0).await?;
