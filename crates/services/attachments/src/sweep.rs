@@ -46,7 +46,7 @@ struct Repair {
     is_short: bool,
 }
 
-/// What one pass over the records does.
+/// Whether a scan of the records only counts the needed repairs, or also makes them.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Pass {
     Count,
